@@ -1,13 +1,15 @@
-//! The order of VMs that should start at the same time: by class, after the VMs that they name, and a few at a time on
-//! each node.
+//! The order of VMs that should start at the same time: by class, after the VMs that they name, and
+//! a few at a time on each node.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{OPEN, View, pauses};
+use super::View;
+use super::history::is_backing_off;
+use super::steps::DISKS_OPEN;
 use crate::cluster::vms::format::NEWEST;
 use crate::cluster::vms::placement::starts::Shortage;
 use crate::cluster::vms::storage::jobs::STALLED;
-use crate::cluster::vms::{NodeVms, Vm, Volumes};
+use crate::cluster::vms::{NodeVms, Vm, Volumes, disks};
 use crate::types::names::{NodeId, VmId, VmName};
 use crate::types::vms::startup::Ready;
 use crate::types::vms::{Power, RunState, Seen};
@@ -16,18 +18,18 @@ use crate::types::vms::{Power, RunState, Seen};
 mod tests;
 
 /// The number of VMs that a node starts at the same time.
-const AT_ONCE: usize = 4;
+const PARALLEL_STARTS_PER_NODE: usize = 4;
 /// The seconds for which a VM that is not ready keeps the higher classes waiting.
-const PATIENCE: u64 = 60;
+const CLASS_TIMEOUT_SECONDS: u64 = 60;
 
 /// Why a VM does not start yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Wait<'a> {
-    /// A VM that it names is not ready.
+    /// This VM, which the waiting VM names in `after`, is not ready.
     For(&'a VmName),
     /// Other VMs go first. This ends by itself.
     Turn,
-    /// Its node lacks the memory.
+    /// The VM's node lacks the memory.
     Memory(Shortage),
 }
 
@@ -36,46 +38,56 @@ pub(super) struct Queue<'a>(BTreeMap<&'a VmId, Wait<'a>>);
 
 impl<'a> Queue<'a> {
     pub(super) fn of(view: &'a View) -> Self {
-        let coming = coming(view);
-        let first = first_class(&coming, view);
-        let mut busy: BTreeMap<NodeId, usize> = BTreeMap::new();
-        for vm in
-            coming.values().filter(|vm| report(vm, view).is_some() && seen(vm, view).is_none())
-        {
-            *busy.entry(vm.place.node).or_default() += 1;
+        let unready = unready_vms(view);
+        let current_class = first_class(&unready, view);
+        let mut starts_by_node: BTreeMap<NodeId, usize> = BTreeMap::new();
+        for vm in unready.values() {
+            let is_starting = report_of_start(vm, view).is_some() && seen_start(vm, view).is_none();
+            if is_starting {
+                *starts_by_node.entry(vm.place.node).or_default() += 1;
+            }
         }
+
         let is_due = |vm: &&Vm| vm.place.start.is_none() && vm.volumes == Volumes::Ready;
-        let mut due: Vec<&Vm> = coming.values().copied().filter(is_due).collect();
+        let mut due: Vec<&Vm> = unready.values().copied().filter(is_due).collect();
         due.sort_by_key(|vm| (vm.spec.startup.class, &vm.name));
-        let waits = due.into_iter().filter_map(|vm| {
-            if let Some(other) = awaited(vm, &coming) {
-                return Some((&vm.id, Wait::For(other)));
+        let mut waits = BTreeMap::new();
+        for vm in due {
+            if let Some(dependency) = awaited_dependency(vm, &unready) {
+                waits.insert(&vm.id, Wait::For(dependency));
+                continue;
             }
-            let busy = busy.entry(vm.place.node).or_default();
-            if first.is_some_and(|first| vm.spec.startup.class > first) || *busy >= AT_ONCE {
-                return Some((&vm.id, Wait::Turn));
+            let starts = starts_by_node.entry(vm.place.node).or_default();
+            let is_later_class = current_class.is_some_and(|class| vm.spec.startup.class > class);
+            if is_later_class || *starts >= PARALLEL_STARTS_PER_NODE {
+                waits.insert(&vm.id, Wait::Turn);
+            } else if !is_held_up(vm, view) {
+                *starts += 1;
             }
-            // These may wait for long, and must not keep others from starting.
-            let is_held = matches!(vm.problem.as_deref(), Some(OPEN | STALLED))
-                || pauses(vm, view.now)
-                || vm.rolls_back()
-                || super::disks::holds_up(vm)
-                || vm.awaited_peer().is_some();
-            *busy += usize::from(!is_held);
-            None
-        });
-        Self(waits.collect())
+        }
+        Self(waits)
     }
 
+    /// Why a VM must wait; `None`: the VM may start.
     pub(super) fn wait(&self, vm: &Vm) -> Option<Wait<'a>> {
         self.0.get(&vm.id).copied()
     }
 }
 
+/// Whether a VM waits for something other than its turn. That may take long, so the VM must not
+/// keep others from starting.
+fn is_held_up(vm: &Vm, view: &View) -> bool {
+    matches!(vm.problem.as_deref(), Some(DISKS_OPEN | STALLED))
+        || is_backing_off(vm, view.now)
+        || vm.rolls_back()
+        || disks::holds_up(vm)
+        || vm.awaited_peer().is_some()
+}
+
 impl View {
     /// The names of the VMs that should run and are not ready.
     pub fn unready(&self) -> BTreeSet<VmName> {
-        coming(self).into_keys().cloned().collect()
+        unready_vms(self).into_keys().cloned().collect()
     }
 
     /// The value of [`View::leading`] for the next decision.
@@ -83,44 +95,49 @@ impl View {
         if self.is_closed {
             return BTreeMap::new();
         }
-        let coming = coming(self);
-        let first = first_class(&coming, self);
-        let since = |vm: &&Vm| {
-            let begins = Some(vm.spec.startup.class) == first && leads(vm, &coming, self);
+        let unready = unready_vms(self);
+        let current_class = first_class(&unready, self);
+        let leading_since = |vm: &&Vm| {
+            let begins = Some(vm.spec.startup.class) == current_class
+                && blocks_higher_classes(vm, &unready, self);
             let since = self.leading.get(&vm.id).copied().or(begins.then_some(self.now))?;
             // After a step back of the clock, the time begins again.
             Some((vm.id.clone(), since.min(self.now)))
         };
-        coming.values().filter_map(since).collect()
+        unready.values().filter_map(leading_since).collect()
     }
 }
 
-/// Those of these VMs that would start last, and so shut down first. A VM has at least the class of those that it names.
+/// The VMs among `vms` that would start last, and so shut down first. A VM has at least the class
+/// of those that it names.
 pub fn last_started<'a>(vms: impl Iterator<Item = &'a Vm>) -> BTreeSet<&'a VmId> {
-    let all: Coming<'a> = vms.map(|vm| (&vm.name, vm)).collect();
-    let named: BTreeMap<_, _> = all.values().map(|vm| (&vm.name, before(vm, &all))).collect();
+    let all: VmsByName<'a> = vms.map(|vm| (&vm.name, vm)).collect();
+    let dependencies_by_vm: BTreeMap<_, _> =
+        all.values().map(|vm| (&vm.name, dependencies(vm, &all))).collect();
     let class = |vm: &Vm| {
-        let others = named.get(&vm.name).into_iter().flat_map(BTreeMap::values);
-        others.map(|it| it.spec.startup.class).fold(vm.spec.startup.class, u8::max)
+        let others = dependencies_by_vm.get(&vm.name).into_iter().flat_map(BTreeMap::values);
+        others.map(|other| other.spec.startup.class).fold(vm.spec.startup.class, u8::max)
     };
     let mut needed: BTreeSet<&VmName> = BTreeSet::new();
-    for (name, others) in &named {
-        let is_circle =
-            |other: &&VmName| named.get(*other).is_some_and(|it| it.contains_key(*name));
+    for (name, others) in &dependencies_by_vm {
+        let is_circle = |other: &&VmName| {
+            dependencies_by_vm.get(*other).is_some_and(|of_other| of_other.contains_key(*name))
+        };
         needed.extend(others.keys().copied().filter(|other| !is_circle(other)));
     }
-    let last = all.values().map(|vm| class(vm)).max();
-    let is_last = |vm: &&Vm| Some(class(vm)) == last && !needed.contains(&vm.name);
+    let last_class = all.values().map(|vm| class(vm)).max();
+    let is_last = |vm: &&Vm| Some(class(vm)) == last_class && !needed.contains(&vm.name);
     all.values().copied().filter(is_last).map(|vm| &vm.id).collect()
 }
 
-/// The VMs that should run and are not ready, by their names.
-type Coming<'a> = BTreeMap<&'a VmName, &'a Vm>;
+/// The records of some VMs, by their names.
+type VmsByName<'a> = BTreeMap<&'a VmName, &'a Vm>;
 
-fn coming(view: &View) -> Coming<'_> {
+/// The VMs that should run and are not ready.
+fn unready_vms(view: &View) -> VmsByName<'_> {
     let is_ready = |vm: &Vm| {
-        let seen = seen(vm, view).filter(|it| it.state == RunState::Running);
-        seen.is_some_and(|it| vm.spec.startup.ready == Ready::Running || it.live.agent)
+        let seen = seen_start(vm, view).filter(|seen| seen.state == RunState::Running);
+        seen.is_some_and(|seen| vm.spec.startup.ready == Ready::Running || seen.live.agent)
             && (vm.spec.startup.port.is_none() || has_open_port(vm, view))
     };
     let should_run = |vm: &Vm| {
@@ -140,42 +157,53 @@ fn has_open_port(vm: &Vm, view: &View) -> bool {
 }
 
 /// The report of the node of a VM, if it answers and the VM may start in this boot of it.
-fn report<'a>(vm: &Vm, view: &'a View) -> Option<&'a NodeVms> {
-    let (start, node) = (vm.place.start.as_ref()?, view.nodes.get(&vm.place.node)?);
+fn report_of_start<'a>(vm: &Vm, view: &'a View) -> Option<&'a NodeVms> {
+    let start = vm.place.start.as_ref()?;
+    let node = view.nodes.get(&vm.place.node)?;
     node.report.as_ref().filter(|report| node.alive && report.boot == start.boot)
 }
 
 /// The state of the present start of a VM.
-fn seen<'a>(vm: &Vm, view: &'a View) -> Option<&'a Seen> {
-    report(vm, view)?.vms.get(&vm.id).filter(|seen| seen.start == vm.place.starts)
+fn seen_start<'a>(vm: &Vm, view: &'a View) -> Option<&'a Seen> {
+    report_of_start(vm, view)?.vms.get(&vm.id).filter(|seen| seen.start == vm.place.starts)
 }
 
 /// The class whose turn it is.
-fn first_class(coming: &Coming<'_>, view: &View) -> Option<u8> {
-    coming.values().filter(|vm| leads(vm, coming, view)).map(|vm| vm.spec.startup.class).min()
+fn first_class(unready: &VmsByName<'_>, view: &View) -> Option<u8> {
+    unready
+        .values()
+        .filter(|vm| blocks_higher_classes(vm, unready, view))
+        .map(|vm| vm.spec.startup.class)
+        .min()
 }
 
 /// Whether the higher classes wait for this VM.
-fn leads(vm: &Vm, coming: &Coming<'_>, view: &View) -> bool {
-    let is_late = view.leading.get(&vm.id).is_some_and(|since| view.now >= since + PATIENCE);
+fn blocks_higher_classes(vm: &Vm, unready: &VmsByName<'_>, view: &View) -> bool {
+    let is_late =
+        view.leading.get(&vm.id).is_some_and(|since| view.now >= since + CLASS_TIMEOUT_SECONDS);
     let is_stuck = vm.history.failures > 0 || view.stuck.contains_key(&vm.id);
-    // It must not wait for a VM that waits for it.
+    // A VM of a higher class must not wait for a VM that depends on it.
     let is_behind = |other: &&Vm| other.spec.startup.class > vm.spec.startup.class;
-    !is_late && !is_stuck && !before(vm, coming).values().any(is_behind)
+    !is_late && !is_stuck && !dependencies(vm, unready).values().any(is_behind)
 }
 
 /// A VM that must be ready first. VMs that name each other in a circle do not wait for each other.
-fn awaited<'a>(vm: &Vm, coming: &Coming<'a>) -> Option<&'a VmName> {
-    let mut named = vm.spec.startup.after.iter().filter_map(|name| coming.get(name).copied());
-    named.find(|other| !before(other, coming).contains_key(&vm.name)).map(|other| &other.name)
+fn awaited_dependency<'a>(vm: &Vm, unready: &VmsByName<'a>) -> Option<&'a VmName> {
+    let mut named = vm.spec.startup.after.iter().filter_map(|name| unready.get(name).copied());
+    named
+        .find(|other| !dependencies(other, unready).contains_key(&vm.name))
+        .map(|other| &other.name)
 }
 
 /// The VMs that a VM waits for, also through others.
-fn before<'a>(vm: &'a Vm, coming: &Coming<'a>) -> Coming<'a> {
-    let (mut found, mut open) = (Coming::new(), BTreeSet::from_iter(&vm.spec.startup.after));
-    while let Some(name) = open.pop_first() {
-        if let Some(other) = coming.get(name).filter(|it| found.insert(name, it).is_none()) {
-            open.extend(&other.spec.startup.after);
+fn dependencies<'a>(vm: &'a Vm, unready: &VmsByName<'a>) -> VmsByName<'a> {
+    let mut found = VmsByName::new();
+    let mut unvisited = BTreeSet::from_iter(&vm.spec.startup.after);
+    while let Some(name) = unvisited.pop_first() {
+        let Some(dependency) = unready.get(name).copied() else { continue };
+        let is_new = found.insert(name, dependency).is_none();
+        if is_new {
+            unvisited.extend(&dependency.spec.startup.after);
         }
     }
     found

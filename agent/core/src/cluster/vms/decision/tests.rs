@@ -1,11 +1,13 @@
 //! Single situations, and a simulated cluster with random faults.
 
+use super::history::FAILURES_EXPIRE_SECONDS;
+use super::steps::DISKS_OPEN;
 use super::*;
 use crate::cluster::drain::Progress;
-use crate::cluster::vms::Origin;
 use crate::cluster::vms::moves::Fallback;
 use crate::cluster::vms::snapshots::{Action, Snapshot};
-use crate::types::vms::{Disk, Firmware, RunState, Seen, Spec};
+use crate::cluster::vms::{NodeVms, Origin, PURGED, Place, Start, format, moves};
+use crate::types::vms::{Disk, Ended, Firmware, RunState, Seen, Spec};
 
 mod world; // the simulated cluster
 
@@ -122,7 +124,7 @@ fn a_vm_does_not_start_while_its_volumes_are_open() {
     let mut view = view(&vm, [node(1, "boot1", None)]);
     view.open.insert(vm.id.clone(), 1);
     let vm = written(&view);
-    assert_eq!((vm.problem.as_deref(), &vm.place.start), (Some(OPEN), &None));
+    assert_eq!((vm.problem.as_deref(), &vm.place.start), (Some(DISKS_OPEN), &None));
     view.vms.insert(vm.id.clone(), vm.clone());
     assert_eq!(next(&view), [Step::Ask(vm.id)]);
 }
@@ -184,7 +186,7 @@ fn a_vm_that_crashes_starts_again_after_growing_pauses() {
     }
     assert!(vm.problem.as_ref().is_some_and(|it| it.contains("crashed 4 times")), "{vm:?}");
     let running = [node(1, "boot1", Some(RunState::Running))];
-    let calm = View { now: 1000 + CALM, ..view(&vm, running) };
+    let calm = View { now: 1000 + FAILURES_EXPIRE_SECONDS, ..view(&vm, running) };
     assert_eq!(written(&calm).problem, None);
 }
 

@@ -66,7 +66,7 @@ fn a_vm_without_its_agent_delays_a_class_for_a_minute_and_its_dependents_until_i
     let mut view = site(&[(0, &[]), (5, &[]), (5, &[0])]);
     view.vms.values_mut().next().unwrap().spec.startup.ready = Ready::Agent;
     assert_eq!(all_starts(&mut view), [[0]]);
-    view.now += PATIENCE;
+    view.now += CLASS_TIMEOUT_SECONDS;
     assert_eq!(all_starts(&mut view), [[1]]);
     let problem = view.vms.values().last().unwrap().problem.clone();
     assert_eq!(problem.as_deref(), Some("it starts when vm0 is ready"));
@@ -113,7 +113,7 @@ proptest! {
         let rounds = all_starts(&mut view);
         let round = |vm: usize| rounds.iter().position(|round| round.contains(&vm));
         prop_assert!((0..vms.len()).all(|vm| round(vm).is_some()), "{rounds:?}");
-        prop_assert!(rounds.iter().all(|round| round.len() <= AT_ONCE));
+        prop_assert!(rounds.iter().all(|round| round.len() <= PARALLEL_STARTS_PER_NODE));
         let links = || vms.iter().enumerate().flat_map(|(vm, (_, after))| after.iter().map(move |other| (vm, *other)));
         // Without a link to a higher number there is no circle.
         if links().all(|(vm, other)| other < vm) {
@@ -124,8 +124,8 @@ proptest! {
 
 #[test]
 fn vms_whose_disks_do_not_answer_keep_no_other_from_starting() {
-    let mut view = site(&[(5, &[][..]); AT_ONCE + 1]);
-    for vm in view.vms.values_mut().take(AT_ONCE) {
+    let mut view = site(&[(5, &[][..]); PARALLEL_STARTS_PER_NODE + 1]);
+    for vm in view.vms.values_mut().take(PARALLEL_STARTS_PER_NODE) {
         vm.problem = Some(STALLED.into());
     }
     assert_eq!(Queue::of(&view).wait(view.vms.values().last().unwrap()), None);
