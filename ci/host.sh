@@ -50,19 +50,22 @@ need_space() {
     return 1
 }
 
+# from_conda NAME: puts conda-forge's build of a program on the PATH. Fails on a host without micromamba.
+from_conda() {
+    local built=$PWD/target/conda/$1
+    [[ -x $built/bin/$1 ]] || micromamba create --quiet --yes --prefix "$built" --channel conda-forge "$1" &>/dev/null || return 1
+    # At the end, so that the libraries' programs in this folder replace none of the host.
+    PATH=$PATH:$built/bin
+}
+
 # need_cargo_tool NAME: installs a cargo subcommand or another program in Rust, if it is missing. A host with micromamba gets
 # conda-forge's build in seconds; any other compiles it from the registry.
 need_cargo_tool() {
-    local built=$PWD/target/conda/$1
     case $1 in
         cargo-*) cargo "${1#cargo-}" --version >/dev/null 2>&1 && return ;;
         *) "$1" --version >/dev/null 2>&1 && return ;;
     esac
-    if [[ -x $built/bin/$1 ]] || micromamba create --quiet --yes --prefix "$built" --channel conda-forge "$1" &>/dev/null; then
-        # At the end, so that the libraries' programs in this folder replace none of the host.
-        PATH=$PATH:$built/bin
-        return
-    fi
+    if from_conda "$1"; then return; fi
     (
         # cargo removes the build folder of a tool, unless this variable names one.
         unset CARGO_TARGET_DIR
@@ -125,15 +128,16 @@ programs_and_packages() {
 separately() { env -u RUSTC_WORKSPACE_WRAPPER -u CARGO_INCREMENTAL "$@"; }
 
 # nextest COMMAND ARGUMENT…: runs cargo nextest, always on the whole workspace. For a single package, cargo would choose other
-# features and compile everything again.
-nextest() { cargo nextest "$1" --workspace --locked "${@:2}"; }
+# features and compile everything again. The targets are named to include those that `cargo test` leaves out.
+nextest() { cargo nextest "$1" --workspace --locked --lib --bins --test '*' "${@:2}"; }
 
 # run_tests ARGUMENT…: runs cargo nextest and repeats its summary in the format of `cargo test`, so that CI logs have
-# the same line for every kind of test.
+# the same line for every kind of test. It includes the ignored tests, whose needs the caller provides.
 run_tests() {
     # The errors of tests are clear without a backtrace, which would hide them.
     export RUST_LIB_BACKTRACE=0
-    nextest run --color never --no-fail-fast "$@" 2>&1 | repeat_summary
+    # cryptsetup is outside of the PATH of users.
+    PATH=$PATH:/usr/sbin nextest run --color never --no-fail-fast --run-ignored all "$@" 2>&1 | repeat_summary
 }
 
 # repeat_summary: prints the output of nextest line by line, and repeats its summary in the format of `cargo test`.

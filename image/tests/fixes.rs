@@ -76,6 +76,7 @@ fn report(output: &Output, code: i32) -> Value {
 }
 
 #[test]
+#[ignore = "needs gpg"]
 fn the_exit_code_says_whether_to_build() {
     let site = Site::new();
     let package = json!({"name": "libssl", "installed": "1:3-1", "available": "1:3-2"});
@@ -88,6 +89,7 @@ fn the_exit_code_says_whether_to_build() {
 }
 
 #[test]
+#[ignore = "needs gpg"]
 fn a_changed_old_or_missing_index_fails_the_check() {
     let sign = |change: &str| {
         format!(
@@ -114,6 +116,7 @@ fn a_changed_old_or_missing_index_fails_the_check() {
 }
 
 #[test]
+#[ignore = "needs gpg"]
 fn an_update_is_reported_without_cve_names_if_its_package_was_changed() {
     let site = Site::new();
     site.change("echo >>archive/pool/libssl.deb");

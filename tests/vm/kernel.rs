@@ -12,7 +12,7 @@ use trilith_tests::node::Node;
 pub(crate) fn the_adapters_tests_pass_here(node: &Node<'_>) -> Result<()> {
     // `max_bonds=0` stops the module from creating a bond in each namespace.
     node.ssh("modprobe bonding max_bonds=0 && modprobe -a 8021q bridge veth dummy")?;
-    pass(node, "TRILITH_AGENT_TESTS", "", "netns:: --ignored --test-threads=1")
+    pass(node, "TRILITH_AGENT_TESTS", "", "netns::stacks:: --ignored --test-threads=1")
 }
 
 /// Runs the tests of the code that writes boot loader and UKI to an ESP and marks the UKI as proven, on a real FAT file

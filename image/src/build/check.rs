@@ -266,6 +266,7 @@ mod tests {
     /// Runs the script with the Python of this machine, which writes byte code for its own version. The output of
     /// `compileall` must be recognised as not reproducible.
     #[test]
+    #[ignore = "needs python3"]
     fn byte_code_does_not_depend_on_what_was_compiled_before() {
         let folder = tempfile::tempdir().unwrap();
         let script = include_str!("../../../overlays/packages/byte-code");

@@ -49,6 +49,7 @@ mod netns {
     use trilith_disks::exec;
 
     #[test]
+    #[ignore = "needs root"]
     fn a_nic_is_found_while_udev_renames_it() {
         unshare(CloneFlags::CLONE_NEWNET).unwrap();
         let nic = "link add nic0 address 52:54:00:00:01:00 type veth peer name other";

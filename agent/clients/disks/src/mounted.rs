@@ -97,6 +97,7 @@ mod netns {
     use super::*;
 
     #[test]
+    #[ignore = "needs root"]
     fn symbolic_links_on_a_mounted_disk_are_not_followed() {
         unshare(CloneFlags::CLONE_NEWNS).unwrap();
         let private = MsFlags::MS_REC | MsFlags::MS_PRIVATE;

@@ -207,6 +207,7 @@ mod netns {
     }
 
     #[test]
+    #[ignore = "needs root"]
     fn created_connections_are_listed_with_their_zone_and_translation() {
         unshare(CloneFlags::CLONE_NEWNET).unwrap();
         let all = [

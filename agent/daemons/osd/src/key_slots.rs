@@ -116,6 +116,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs cryptsetup"]
     fn the_share_of_the_monitors_no_longer_opens_a_bound_device() {
         with_old_header(|header| {
             let found = |own| header.passphrase("share", own, None).unwrap();
@@ -128,6 +129,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs cryptsetup"]
     fn a_wrong_share_or_an_interruption_loses_nothing() {
         with_old_header(|header| {
             assert!(header.bind("wrong", "key").is_err());
@@ -140,6 +142,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs cryptsetup"]
     fn a_slot_that_a_power_cut_has_left_wiped_is_ignored_and_removed() {
         with_old_header(|header| {
             header.add(BOTH, "sharekey", "share").unwrap();
@@ -154,6 +157,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs cryptsetup"]
     fn a_disk_moves_to_another_node_with_the_key_of_its_former_one() {
         with_old_header(|header| {
             header.bind("share", "first").unwrap();

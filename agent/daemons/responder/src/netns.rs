@@ -150,6 +150,7 @@ fn acknowledges(server: &str, own: Ipv4Addr) {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_vm_gets_its_addresses_and_its_router() {
     let lab = Lab::start();
     lab.publish();
@@ -171,6 +172,7 @@ fn a_vm_gets_its_addresses_and_its_router() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn sockets_follow_the_file_and_outlast_faults() {
     let mut lab = Lab::start();
     lab.publish();
@@ -209,6 +211,7 @@ impl Drop for Peer {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn dns_answers_own_names_and_forwards_others_to_a_working_resolver() {
     let mut lab = Lab::start();
     lab.publish();
@@ -243,6 +246,7 @@ fn reply(resolver: &UdpSocket, code: u8) {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn dns_passes_over_a_failing_resolver_and_remembers_a_silent_one() {
     let mut lab = Lab::start();
     let [first, second] = [(); 2].map(|()| lab.on_node(|| UdpSocket::bind("127.0.0.1:0").unwrap()));
@@ -308,6 +312,7 @@ fn finish((client, mut stream): (TcpStream, UnixStream), answer: &str) -> String
 }
 
 #[test]
+#[ignore = "needs root"]
 fn user_data_reaches_only_its_vm_and_a_failure_is_not_its_absence() {
     let mut lab = Lab::start();
     lab.publish();
@@ -341,6 +346,7 @@ fn user_data_reaches_only_its_vm_and_a_failure_is_not_its_absence() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn only_addresses_of_ports_get_time_names_and_metadata() {
     let lab = Lab::start();
     lab.publish();

@@ -137,6 +137,7 @@ watcher['Asked'](ask).go_on()
 ";
 
     #[test]
+    #[ignore = "needs python3"]
     fn a_slow_member_is_asked_in_every_second() {
         let asked = run(Command::new("python3").args(["-c", SLOW, PROGRAM])).unwrap();
         assert_eq!(asked.trim(), "1 2 3 4");

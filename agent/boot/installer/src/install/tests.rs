@@ -91,11 +91,13 @@ mod netns {
     }
 
     #[test]
+    #[ignore = "needs root"]
     fn an_installation_completes_with_a_full_variable_store() {
         assert_eq!(ended_on(MsFlags::empty(), "size=16k"), REFUSED);
     }
 
     #[test]
+    #[ignore = "needs root"]
     fn an_installation_completes_with_a_read_only_variable_store() {
         assert_eq!(ended_on(MsFlags::MS_RDONLY, "size=16k"), REFUSED);
     }

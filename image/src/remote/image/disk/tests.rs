@@ -21,6 +21,7 @@ fn content(path: &Path, wanted: Option<&str>) -> Result<Vec<u8>> {
 }
 
 #[test]
+#[ignore = "needs qemu-img and the programs for archives"]
 fn each_form_gives_the_same_disk_and_other_files_are_refused_with_a_reason() {
     let folder = tempfile::tempdir().unwrap();
     let script = include_str!("samples.sh");

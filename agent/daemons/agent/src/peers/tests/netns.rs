@@ -73,6 +73,7 @@ fn unreachable(view: &View) -> bool {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn two_agents_see_each_other_and_every_change() {
     lab(async || {
         let authority = Authority::new();
@@ -98,6 +99,7 @@ fn two_agents_see_each_other_and_every_change() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn an_agent_that_stops_is_noticed_at_once_and_found_again() {
     lab(async || {
         let authority = Authority::new();
@@ -115,6 +117,7 @@ fn an_agent_that_stops_is_noticed_at_once_and_found_again() {
 
 /// A bundle with other certificates takes effect without a restart, and the old ones no longer count.
 #[test]
+#[ignore = "needs root"]
 fn a_new_authority_takes_effect_without_a_restart() {
     lab(async || {
         let (old, new) = (Authority::new(), Authority::new());
@@ -135,6 +138,7 @@ fn a_new_authority_takes_effect_without_a_restart() {
 
 /// The server at the address is a node of the same cluster, but not the expected one.
 #[test]
+#[ignore = "needs root"]
 fn another_node_at_the_address_is_rejected() {
     lab(async || {
         let authority = Authority::new();
@@ -196,6 +200,7 @@ async fn again(guest: &mut (impl tokio::io::AsyncRead + tokio::io::AsyncWrite + 
 }
 
 #[test]
+#[ignore = "needs root"]
 fn connections_stay_open_while_no_new_ones_can_be_accepted() {
     lab(async || {
         let authority = Authority::new();
@@ -246,6 +251,7 @@ async fn open(authority: &Authority) -> (Rc<door::TlsListener>, JoinHandle<()>) 
 }
 
 #[test]
+#[ignore = "needs root"]
 fn clients_without_a_valid_certificate_are_refused_with_a_reason() {
     lab(async || {
         let (authority, other) = (Authority::new(), Authority::new());
@@ -319,6 +325,7 @@ async fn read(identity: &Identity, port: u16, path: &str) -> String {
 /// Holds connections open that never begin their TLS handshake, from many addresses and from the operator's own, more
 /// than the listener accepts clients.
 #[test]
+#[ignore = "needs root"]
 fn an_operator_gets_in_while_strangers_hold_connections_open() {
     lab(async || {
         let authority = Authority::new();
@@ -341,6 +348,7 @@ fn an_operator_gets_in_while_strangers_hold_connections_open() {
 /// An operator may use the operators' port only, and a node the peers' port only; other certificates are refused by
 /// both.
 #[test]
+#[ignore = "needs root"]
 fn each_certificate_is_accepted_by_its_own_listener_only() {
     lab(async || {
         let (authority, other) = (Authority::new(), Authority::new());
@@ -370,6 +378,7 @@ fn each_certificate_is_accepted_by_its_own_listener_only() {
 /// The listener for metrics exists only while the cluster file names a network for them, and accepts only certificates of
 /// operators.
 #[test]
+#[ignore = "needs root"]
 fn metrics_are_available_to_operators_on_the_network_of_the_cluster_file() {
     const METRICS: u16 = 9555;
     lab(async || {

@@ -128,6 +128,7 @@ fn single(addresses: &str) -> Desired {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_bridge_with_addresses_and_routes_converges_and_then_nothing_is_left_to_do() {
     lab(async |lab| {
         let want = bridged();
@@ -150,6 +151,7 @@ fn a_bridge_with_addresses_and_routes_converges_and_then_nothing_is_left_to_do()
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_restarted_agent_changes_nothing() {
     lab(async |lab| {
         let want = bridged();
@@ -160,6 +162,7 @@ fn a_restarted_agent_changes_nothing() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn foreign_addresses_and_routes_stay_when_the_agents_own_are_removed() {
     lab(async |lab| {
         lab.converge(&single("10.0.0.3/24, 10.1.0.3/24")).await;
@@ -174,6 +177,7 @@ fn foreign_addresses_and_routes_stay_when_the_agents_own_are_removed() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_change_from_outside_is_reverted_at_once() {
     lab(async |lab| {
         let want = bridged();
@@ -203,6 +207,7 @@ fn a_change_from_outside_is_reverted_at_once() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn an_ipv4_address_in_use_is_refused_until_it_is_free() {
     lab(async |lab| {
         lab.far.sh("ip addr add 10.0.0.3/24 dev far").unwrap();
@@ -218,6 +223,7 @@ fn an_ipv4_address_in_use_is_refused_until_it_is_free() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_link_that_cannot_send_probes_does_not_affect_others() {
     lab(async |lab| {
         sh("ip link set eno1 up").unwrap();
@@ -232,6 +238,7 @@ fn a_link_that_cannot_send_probes_does_not_affect_others() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn an_ipv6_address_in_use_is_refused() {
     lab(async |lab| {
         lab.far.sh("ip addr add fd00::3/64 dev far nodad").unwrap();
@@ -245,6 +252,7 @@ fn an_ipv6_address_in_use_is_refused() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_nic_pulled_out_is_a_problem_and_heals_when_put_back() {
     lab(async |lab| {
         let want = bridged();
@@ -260,6 +268,7 @@ fn a_nic_pulled_out_is_a_problem_and_heals_when_put_back() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_link_without_carrier_converges_when_its_cable_is_plugged() {
     lab(async |lab| {
         lab.far.sh("ip link set far down").unwrap();
@@ -272,6 +281,7 @@ fn a_link_without_carrier_converges_when_its_cable_is_plugged() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn mtus_change_without_dropping_an_address() {
     lab(async |lab| {
         let mut want = bridged();
@@ -295,6 +305,7 @@ fn mtus_change_without_dropping_an_address() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_network_may_have_a_smaller_mtu_than_its_link() {
     lab(async |lab| {
         let mut want = desired(
@@ -327,6 +338,7 @@ routes:
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_gateway_may_be_link_local() {
     lab(async |lab| {
         let mut want = single("\"fd00::3/64\"");
@@ -340,6 +352,7 @@ fn a_gateway_may_be_link_local() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn an_address_moves_from_a_nic_to_a_bridge_and_back() {
     lab(async |lab| {
         lab.converge(&single("10.0.0.3/24")).await;
@@ -357,6 +370,7 @@ fn an_address_moves_from_a_nic_to_a_bridge_and_back() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_flood_of_changes_counts_as_one_change() {
     lab(async |lab| {
         let want = single("10.0.0.3/24");
@@ -376,6 +390,7 @@ fn a_flood_of_changes_counts_as_one_change() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn only_changes_of_relevant_routes_wake_the_agent() {
     lab(async |lab| {
         let mut want = single("10.0.0.3/24");
@@ -405,6 +420,7 @@ fn only_changes_of_relevant_routes_wake_the_agent() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_refused_request_has_the_error_text_of_the_kernel() {
     lab(async |lab| {
         let want = single("10.0.0.3/24");

@@ -34,6 +34,7 @@ fn target(address: &str) -> Target {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_switch_that_drops_large_packets_is_noticed() {
     let network = Network::isolate().unwrap();
     let far = Neighbour::new().unwrap();
@@ -51,6 +52,7 @@ fn a_switch_that_drops_large_packets_is_noticed() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_link_is_measured_and_fragments_do_not_pass_for_its_mtu() {
     let network = Network::isolate().unwrap();
     let far = Neighbour::new().unwrap();
@@ -78,6 +80,7 @@ fn a_link_is_measured_and_fragments_do_not_pass_for_its_mtu() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn without_an_error_a_missing_gateway_is_told_from_one_that_ignores_connections() {
     let network = Network::isolate().unwrap();
     let far = Neighbour::new().unwrap();

@@ -13,6 +13,7 @@ fn write(path: &Path, content: &str) -> Step {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn an_invalid_configuration_does_not_replace_the_old_one() {
     let _network = Network::isolate().unwrap();
     let folder = tempfile::tempdir().unwrap();

@@ -16,6 +16,7 @@ fn frame(bytes: &[(usize, u8)]) -> Vec<u8> {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn the_filter_passes_only_incoming_requests() {
     let _network = Network::isolate().unwrap();
     // Without addresses, the kernel sends no solicitations of its own.
