@@ -1,5 +1,5 @@
-//! Tests the life of one server in five boots: a stick installs it, it is upgraded, and it falls back from a release
-//! that does not boot. All releases are derived from the one image.
+//! Tests the life of one server: a stick installs it, it is upgraded, and it falls back from a release that does not
+//! boot. All releases are derived from the one image.
 
 use std::{fs, thread};
 
@@ -48,8 +48,25 @@ const IDLE: [&str; 11] = [
 const NOTHING: &str = "[Service]\nType=simple\nWatchdogSec=0\nPIDFile=\nExecStartPre=\nExecStartPost=\n\
     ExecStart=\nExecStart=sleep infinity\nExecReload=\nExecReload=true\nExecStop=\nExecStopPost=\n";
 
+/// The last step of a test.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Until {
+    Upgrade,
+    Fallback,
+}
+
+/// CI runs this test, so it leaves out the two boots of the fallback.
 #[test]
-fn a_server_is_installed_is_upgraded_and_falls_back() -> Result<()> {
+fn a_server_is_installed_and_upgraded() -> Result<()> {
+    live(Until::Upgrade)
+}
+
+#[test]
+fn an_upgraded_server_falls_back() -> Result<()> {
+    live(Until::Fallback)
+}
+
+fn live(until: Until) -> Result<()> {
     let mut all = Scenarios::start();
     let network = Network::isolate()?;
     let cluster = cluster()?;
@@ -83,6 +100,9 @@ fn a_server_is_installed_is_upgraded_and_falls_back() -> Result<()> {
     all.check("its boot had a time limit", was_on_trial(node));
     all.check("it has its boot loader", has_the_releases_loader(node, &operator, &good.version));
     all.check("the upgrade has kept identity and data", is_the_same(node, &before));
+    if until == Until::Upgrade {
+        return all.finish();
+    }
 
     all.require("a bad release falls back", fall_back(node, &operator, &good))?;
     all.check("a kept release boots without a time limit", is_not_on_trial(node));
