@@ -28,7 +28,7 @@ const ONLY: &str = "TRILITH_FAULTS";
 const UPGRADE: &str = "no fault";
 
 /// Divides the matrix into groups, each from its first row up to that of the next one. A group is a module with two
-/// tests, and a part of `ci/test`.
+/// tests, which `ci/parts/table` names.
 macro_rules! groups {
     ($($group:ident: $first:literal,)*) => {
         const FIRST_ROWS: &[&str] = &[$($first),*];

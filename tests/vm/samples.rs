@@ -1,4 +1,4 @@
-//! Tests the networks of the other sample files on real links. `ci/test vm-links` runs these tests.
+//! Tests the networks of the other sample files on real links. `ci/test vm-homelab` runs these tests.
 
 use anyhow::Result;
 use trilith_tests::artifact;
