@@ -1,6 +1,5 @@
 //! The command tree of `trilith`.
 
-mod aliases; // other names of commands
 mod groups; // the topics in the help
 mod guesses; // names of commands that do not exist
 #[cfg(test)]
@@ -10,7 +9,7 @@ mod switches; // options with an optional `on` or `off`
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 use crate::cluster::{self, config};
-use crate::exit::{self, Exit};
+use crate::exit::Exit;
 use crate::media::{netboot, usb};
 use crate::release::{self, keys};
 use crate::remote::{alert, history, inventory, login};
@@ -20,7 +19,7 @@ use crate::remote::{
 use crate::remote::{
     peer, pvc, replica, share, task, template, token, upgrade, user, vm, volume, web,
 };
-use crate::{build, completions, old_names};
+use crate::{build, completions};
 
 /// Create, install, inspect and upgrade Trilith clusters.
 #[derive(Debug, Parser)]
@@ -98,21 +97,18 @@ const FIRST_STEPS: &str = "\
 To begin, run `trilith cluster init NAME` and follow the comments in the new cluster.yaml. Commands read the cluster file \
 cluster.yaml, or the one that --cluster names. After `trilith login URL`, those for VMs need no cluster file.";
 
-/// Returns the command tree with all commands, options, aliases and old option names.
+/// Returns the command tree with all commands and options.
 pub(crate) fn tree() -> clap::Command {
     let codes = Exit::ALL.map(|exit| format!("  {}  {}\n", exit as u8, exit.meaning())).concat();
     let help = format!("{FIRST_STEPS}\n\nExit codes:\n{codes}");
-    groups::show(aliases::accept(old_names::accept(Args::command().after_help(help))))
+    groups::show(Args::command().after_help(help))
 }
 
 /// Parses the command line. Ends the program with [`Exit::Usage`] if it is wrong, and with [`Exit::Ok`] after `--help`.
 pub(crate) fn parse() -> Args {
     let words = switches::joined(std::env::args_os());
-    let matches = aliases::matches(tree(), &words);
+    let matches = tree().try_get_matches_from(&words);
     let matches = matches.unwrap_or_else(|error| guesses::add_tip(error, &words).exit());
-    for note in old_names::notes(&matches, &words) {
-        exit::note(&note);
-    }
     Args::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
 }
 

@@ -11,7 +11,6 @@ mod golden; // files with what tests expect
 #[cfg(test)]
 mod manual; // the generated pages of the manual
 mod media; // starts servers from boot media and from the network
-mod old_names; // options of earlier releases
 mod output; // files that commands write for the operator
 mod progress; // progress of long work, on standard error
 mod release; // from an image to a signed release

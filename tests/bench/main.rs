@@ -85,7 +85,6 @@ enum Group {
     /// Upgrade of one node.
     Upgrade,
     /// Rollout over a cluster in containers, while clients write to it.
-    #[value(alias = "wave")]
     Rollout,
     /// Creation and moves of VMs, compared with libvirt alone; the API with a thousand VMs.
     Vms,

@@ -154,7 +154,7 @@ impl Operator {
             gather(image, &version, build.path())?;
             let mut release = self.trilith(&["release"])?;
             release.args(self.level.map(|level| format!("--level={level}")));
-            release.arg(build.path()).arg("--into").arg(self.releases());
+            release.arg(build.path()).arg("--output").arg(self.releases());
             release.arg("--tools").arg(artifact::tools()?);
             self.open(&mut release);
             run(&mut release)?;

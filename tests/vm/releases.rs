@@ -43,7 +43,7 @@ impl Operator {
 
     pub(super) fn releasing(&self, build: &str) -> Result<Command> {
         let mut command = self.trilith(&["release"])?;
-        command.arg(self.at(build)).arg("--into").arg(self.at("releases"));
+        command.arg(self.at(build)).arg("--output").arg(self.at("releases"));
         command.arg("--identity").arg(self.at("identity")).arg("--tools").arg(artifact::tools()?);
         Ok(command)
     }
@@ -341,7 +341,11 @@ fn enrollment_files_are_signed() -> Result<()> {
     let enroll = |more: &[&str], into: &str| -> Result<()> {
         let mut command = operator.trilith(&["keys", "enroll"])?;
         command.arg("--root-keys").arg(operator.at("safe")).arg("--tools").arg(artifact::tools()?);
-        command.arg("--identity").arg(operator.at("identity")).arg("--into").arg(operator.at(into));
+        command
+            .arg("--identity")
+            .arg(operator.at("identity"))
+            .arg("--output")
+            .arg(operator.at(into));
         done(command.args(more))
     };
     enroll(&[], "all")?;

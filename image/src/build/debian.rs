@@ -8,10 +8,10 @@ pub(crate) const ZOOKEEPER: &str = "zookeeper";
 pub(crate) enum Debian {
     /// The stable release.
     #[default]
-    #[value(name = "13", alias = "trixie")]
+    #[value(name = "13")]
     Trixie,
     /// The next release, which has no security support from Debian yet.
-    #[value(name = "14", alias = "forky")]
+    #[value(name = "14")]
     Forky,
 }
 

@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use clap::error::{ContextKind, ContextValue};
 
 /// Command lines by the names that stand for them. A name with two words applies only below the command in the first.
-pub(super) const GUESSES: [(&str, &str); 55] = [
+pub(super) const GUESSES: [(&str, &str); 62] = [
     ("keys create, keys generate, keys new", "trilith keys init --keys DIR"),
     ("keys list, keys check", "trilith keys show --keys DIR"),
     ("secrets get, secrets print, secrets cat", "trilith cluster secrets show NAME"),
@@ -24,7 +24,7 @@ pub(super) const GUESSES: [(&str, &str); 55] = [
     ("find, scan, search, servers", "trilith discover"),
     ("pxe, boot, dhcp, tftp", "trilith netboot --interface INTERFACE"),
     ("node status, node state, node health, node info", "trilith node NODE status"),
-    ("status, state, health, info", "trilith status"),
+    ("status, state, health, info, node list", "trilith status"),
     ("deploy, push, sync, reconfigure", "trilith apply"),
     ("logs, log, journal", "trilith node NODE logs"),
     ("net, network, links, ip", "trilith node NODE net"),
@@ -38,13 +38,13 @@ pub(super) const GUESSES: [(&str, &str); 55] = [
     ("update, rollout", "trilith upgrade VERSION"),
     ("simulate, rehearsal", "trilith rehearse OLD NEW"),
     ("vms, machine, machines, instances, virsh", "trilith vm list"),
-    ("vm new, vm run, vm launch, launch", "trilith vm create NAME --image IMAGE"),
+    ("vm add, vm new, vm run, vm launch, launch", "trilith vm create NAME --image IMAGE"),
     ("vm status, vm info, vm describe, vm get", "trilith vm show NAME"),
     ("vm shutdown, vm poweroff, vm kill", "trilith vm stop NAME"),
     ("vm reboot", "trilith vm restart NAME"),
     ("vm migrate, migrate", "trilith vm move NAME"),
     ("vm attach, vm serial, vm logs, vm log", "trilith vm console NAME"),
-    ("vm rm, vm undefine", "trilith vm delete NAME"),
+    ("vm rm, vm remove, vm undefine", "trilith vm delete NAME"),
     ("vm resize, vm edit, vm modify, vm change, vm update", "trilith vm set NAME"),
     ("vm restore, vm revert", "trilith vm rollback NAME SNAPSHOT"),
     ("vm pause, vm freeze", "trilith vm suspend NAME"),
@@ -54,12 +54,19 @@ pub(super) const GUESSES: [(&str, &str); 55] = [
     ("template create, template add", "trilith template save NAME --image IMAGE"),
     ("tasks, jobs", "trilith task list"),
     ("tokens, api-key, api-keys", "trilith token list"),
-    ("token rm", "trilith token revoke NAME"),
+    ("token rm, token remove, token delete", "trilith token revoke NAME"),
     ("images", "trilith image list"),
-    ("image import, image upload", "trilith image add NAME FILE"),
+    ("image create, image import, image upload", "trilith image add NAME FILE"),
     ("image download, image pull", "trilith image fetch URL --output FILE"),
     ("pools, df, space", "trilith pool list"),
-    ("image rm", "trilith image delete NAME"),
+    ("image rm, image remove", "trilith image delete NAME"),
+    ("volume add", "trilith volume create NAME --size SIZE"),
+    ("network add", "trilith network create NAME"),
+    ("backup add", "trilith backup create NAME"),
+    ("token add", "trilith token create NAME --role ROLE"),
+    ("acl create", "trilith network acl add"),
+    ("public add", "trilith network public create NAME"),
+    ("tenant add", "trilith network tenant create NAME"),
     ("version", "trilith --version"),
 ];
 

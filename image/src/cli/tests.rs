@@ -4,17 +4,15 @@ use std::ffi::OsString;
 
 use clap::FromArgMatches as _;
 
-use super::aliases::{ALIASES, ELSEWHERE, matches};
 use super::groups::GROUPS;
 use super::guesses::{GUESSES, add_tip};
 use super::{Args, tree};
 use crate::manual::commands;
-use crate::old_names::{RENAMED, notes};
 
 /// Parses a command line as a shell splits it, without quotes. Returns the reason if it is wrong.
 fn parse(line: &str) -> Result<Args, String> {
-    let words: Vec<OsString> = line.split_whitespace().map(Into::into).collect();
-    let args = matches(tree(), &words).and_then(|matches| Args::from_arg_matches(&matches));
+    let matches = tree().try_get_matches_from(line.split_whitespace());
+    let args = matches.and_then(|matches| Args::from_arg_matches(&matches));
     args.map_err(|error| format!("{line}\n{error}"))
 }
 
@@ -54,37 +52,11 @@ fn the_help_lists_every_command_in_one_group() {
     }
 }
 
-/// Returns arguments with which a command of the aliases is complete.
-fn arguments(command: &str) -> &'static str {
-    match command {
-        "status" | "vm trash" | "backup jobs" => "",
-        "cluster operator" => "--name a",
-        "vm create" => "a --image b",
-        "vm delete-snapshot" | "image add" | "network acl remove" => "a b",
-        "volume create" => "a --size 1GiB",
-        "network create" => "a --subnet 10.1.0.0/24",
-        "network acl add" => "a b in drop",
-        "network public create" => "a --vm b",
-        "backup delete" => "a --all",
-        "token create" => "a --role viewer",
-        _ => "a",
-    }
-}
-
 #[test]
-fn an_alias_is_parsed_like_its_command_and_hides_no_name() {
-    let parsed = |line: &str| format!("{:?}", parse(&format!("trilith {line}")).unwrap());
-    let beside = ALIASES.iter().map(|(command, alias)| {
-        (*command, format!("{} {alias}", command.rsplit_once(' ').unwrap().0))
-    });
-    let elsewhere = ELSEWHERE.iter().map(|(command, alias)| (*command, alias.join(" ")));
-    for (command, alias) in beside.chain(elsewhere) {
-        let rest = arguments(command);
-        assert_eq!(parsed(&format!("{alias} {rest}")), parsed(&format!("{command} {rest}")));
-    }
-    assert_eq!(parsed("node list --json"), parsed("status --json"));
+fn a_node_or_a_vm_can_be_named_list() {
     for line in ["node list status", "node list --operator a status", "vm snapshot list"] {
-        assert!(parsed(line).contains("\"list\""), "{line}");
+        let parsed = format!("{:?}", parse(&format!("trilith {line}")).unwrap());
+        assert!(parsed.contains("\"list\""), "{line}");
     }
     assert!(parse("trilith node list stauts").is_err());
 }
@@ -111,26 +83,6 @@ fn a_disk_rule_can_be_tried_with_json_output() {
     assert!(tree().try_get_matches_from(words).is_ok());
 }
 
-/// `image/tests/messages/old-names.txt` also runs each of these command lines.
-#[test]
-fn an_old_option_name_is_accepted_and_its_new_name_printed() {
-    let lines = [
-        "trilith release --into releases --keys keys",
-        "trilith keys enroll --into enroll --keys keys",
-        "trilith rehearse --limit=5 1.0-1 1.0-2",
-    ];
-    assert_eq!(lines.len(), RENAMED.len(), "a line for each");
-    for (line, renamed) in lines.iter().zip(&RENAMED) {
-        let new = line.replace(&format!("--{}", renamed.old), &format!("--{}", renamed.new));
-        assert_eq!(format!("{:?}", parse(line).unwrap()), format!("{:?}", parse(&new).unwrap()));
-        for (line, expected) in [(*line, 1), (&new, 0)] {
-            let words: Vec<_> = line.split_whitespace().map(Into::into).collect();
-            let matches = tree().get_matches_from(&words);
-            assert_eq!(notes(&matches, &words).len(), expected, "{line}");
-        }
-    }
-}
-
 /// Returns the message about a wrong command line, with the tip.
 fn refusal(line: &str) -> String {
     let words: Vec<OsString> = line.split_whitespace().map(Into::into).collect();
@@ -143,6 +95,9 @@ fn a_guessed_command_gets_the_right_one_as_a_tip() {
         ("trilith init", "trilith cluster init NAME"),
         ("trilith deploy", "trilith apply"),
         ("trilith health", "trilith status"),
+        ("trilith node list", "trilith status"),
+        ("trilith operator create", "trilith cluster operator --name PERSON"),
+        ("trilith vm remove web1", "trilith vm delete NAME"),
         ("trilith node status", "trilith node NODE status"),
         ("trilith node status hv1", "trilith node NODE status"),
         ("trilith node hv1 journal", "trilith node NODE logs"),

@@ -18,7 +18,6 @@ pub(crate) enum Command {
     /// List the open alerts and the silences.
     List(Output),
     /// Acknowledge an alert: it is not repeated unless it gets worse.
-    #[command(alias = "acknowledge")]
     Ack(One),
     /// Send no alerts for some time: one alert, those of a node, or all.
     Silence(SilenceOptions),
