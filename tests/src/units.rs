@@ -64,27 +64,6 @@ fn escape(unit: &str) -> Option<String> {
     (!open.is_empty()).then(|| format!("reaches {}", open.join(" and ")))
 }
 
-/// Units and programs that had another name in an earlier release, below `overlays/rootfs/usr/lib`. People and scripts
-/// may use the old names, so entries are never removed.
-const RENAMED: [(&str, &str); 7] = [
-    ("systemd/system/trilith-evacuate.path", "trilith-drain.path"),
-    ("systemd/system/trilith-evacuate.service", "trilith-drain.service"),
-    ("systemd/system/trilith-gate.service", "trilith-health-check.service"),
-    ("systemd/system/trilith-wave.service", "trilith-controller.service"),
-    ("trilith/trilith-evacuate", "trilith-drain"),
-    ("trilith/trilith-gate", "trilith-health-check"),
-    ("trilith/trilith-wave", "trilith-controller"),
-];
-
-#[test]
-fn old_names_of_units_and_programs_are_links_to_the_new_ones() {
-    let folder = artifact::repository().join("overlays/rootfs/usr/lib");
-    for (old, new) in RENAMED {
-        let target = fs::read_link(folder.join(old));
-        assert_eq!(target.ok().as_deref(), Some(Path::new(new)), "{old}");
-    }
-}
-
 #[test]
 fn restricted_root_services_cannot_reach_systemd() {
     let mut all = BTreeMap::new();

@@ -91,15 +91,6 @@ fn a_pair_of_frames_at_the_size_limit_leaves_the_updater_spare_memory() -> Resul
     Ok(())
 }
 
-#[test]
-fn a_request_under_its_former_file_name_is_carried_out() -> Result<()> {
-    let world = World::new()?;
-    let folder = world.at("run/trilith/update");
-    fs::rename(folder.join("request.yaml"), folder.join("wish.yaml"))?;
-    world.update(&[])?.wait(STAGED)?;
-    world.is_staged()
-}
-
 /// The node has seen the metadata of the lost folder.
 #[test]
 fn outdated_nodes_take_a_release_from_a_new_folder_without_their_own() -> Result<()> {

@@ -132,9 +132,9 @@ pub fn account(node: &Container<'_>) -> Result<String> {
     Ok(format!("trilith:{}", settings["password"].as_str().context("no password")?))
 }
 
-/// Reads a file of the rollout program. Nodes of earlier releases have it in another folder.
+/// Reads a file of the rollout program.
 fn of_the_controller(node: &Container<'_>, name: &str) -> Result<String> {
-    node.shell(&format!("cd /run/trilith/controller || cd /run/trilith/wave; cat {name}"))
+    node.shell(&format!("cat /run/trilith/controller/{name}"))
 }
 
 fn password(node: &Container<'_>) -> Result<String> {

@@ -37,8 +37,6 @@ pub use systems::{Place, System};
 pub const FOLDER: &str = "/run/trilith/update";
 /// The request in [`FOLDER`], in YAML.
 pub const REQUEST: &str = "request.yaml";
-/// The name of [`REQUEST`] in earlier releases. It is read if [`REQUEST`] does not exist.
-pub const OLD_REQUEST: &str = "wish.yaml";
 /// File with the status of the updater, in YAML.
 pub const STATE: &str = "/run/trilith-update/state.yaml";
 

@@ -27,8 +27,6 @@ use trilith_http::HttpError;
 const AGENT: &str = "/run/trilith/agent.sock";
 /// The request to the updater.
 const REQUEST: &str = "/run/trilith/update/request.yaml";
-/// The request of an operator who uses the file name of earlier releases.
-const OLD_REQUEST: &str = "/run/trilith/update/wish.yaml";
 /// The result of the health check in this boot.
 const HEALTH_CHECK: &str = "/run/trilith-health-check/state.yaml";
 /// The releases that failed their health check on this node.
@@ -173,8 +171,7 @@ pub(crate) fn calm() -> Result<(), HostError> {
 /// Removes the request to the updater. The updater's state then shows that it has stopped and starts nothing new, which
 /// it does not show after a changed request.
 pub(crate) fn withdraw() -> Result<(), HostError> {
-    remove(REQUEST)?;
-    remove(OLD_REQUEST)
+    remove(REQUEST)
 }
 
 /// Requests that VMs move to other nodes. The request holds until [`stay`] removes it.
@@ -224,12 +221,11 @@ fn remove(path: &'static str) -> Result<(), HostError> {
 
 /// Reads the request to the updater, as the updater does.
 fn present() -> Result<Option<update::Request>, HostError> {
-    Ok(parse(REQUEST)?.or(parse(OLD_REQUEST)?))
+    parse(REQUEST)
 }
 
 fn put(request: &update::Request) -> Result<(), HostError> {
-    write(REQUEST, &serde_yaml::to_string(request)?)?;
-    remove(OLD_REQUEST)
+    write(REQUEST, &serde_yaml::to_string(request)?)
 }
 
 /// Writes a file, if its content has changed.

@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, bail};
 use nix::unistd;
 use trilith_core::lifecycle::release::Manifest;
 use trilith_core::lifecycle::update::{
-    FOLDER, OLD_REQUEST, Observed, Offer, Place, REQUEST, Request, Step, System, Update,
+    FOLDER, Observed, Offer, Place, REQUEST, Request, Step, System, Update,
 };
 use trilith_core::types::backoff::Backoff;
 use trilith_core::types::problem::Problem;
@@ -198,17 +198,12 @@ fn read_request() -> Result<Option<Request>> {
 }
 
 fn text() -> Result<Option<String>> {
-    for name in [REQUEST, OLD_REQUEST] {
-        let path = Path::new(FOLDER).join(name);
-        match fs::read_to_string(&path) {
-            Ok(text) => return Ok(Some(text)),
-            Err(error) if error.kind() == ErrorKind::NotFound => {}
-            Err(error) => {
-                return Err(error).with_context(|| format!("cannot read {}", path.display()));
-            }
-        }
+    let path = Path::new(FOLDER).join(REQUEST);
+    match fs::read_to_string(&path) {
+        Ok(text) => Ok(Some(text)),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error).with_context(|| format!("cannot read {}", path.display())),
     }
-    Ok(None)
 }
 
 impl Session {

@@ -36,10 +36,9 @@ pub(super) fn lay(layer: &Path) -> Result<()> {
         fs::write(&path, text)?;
         fs::set_permissions(&path, fs::Permissions::from_mode(0o755))?;
     }
-    // `trilith-gate` is the name of the health check in earlier releases, and an alias in later ones.
     for (unit, program, conditions) in [
         ("trilith-update", "updater", ""),
-        ("trilith-gate", "health-check", "[Unit]\nConditionPathExists=\n"),
+        ("trilith-health-check", "health-check", "[Unit]\nConditionPathExists=\n"),
     ] {
         let folder = layer.join(format!("etc/systemd/system/{unit}.service.d"));
         fs::create_dir_all(&folder)?;
