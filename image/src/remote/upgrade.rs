@@ -2,6 +2,7 @@
 
 mod majors; // upgrades of Ceph and Postgres to another major version
 mod news; // the lines that follow a rollout
+mod oldest; // refuses a cluster whose release is too old
 mod packages; // packages that change between two releases
 mod routine; // `--build`
 mod upload; // sends a release to the coordinators
@@ -161,6 +162,10 @@ pub(crate) fn run(options: &Options) -> Result<Exit> {
     let mut way = Way::new(&cluster, operator, options.address);
     if let Some(service) = options.major {
         return majors::run(&mut way, service, options);
+    }
+    if matches!(said, Some(Command::Upgrade { .. })) {
+        let view = way.view()?;
+        oldest::check(&way, &view)?;
     }
     if options.what.plan {
         let Some(said) = said else { return Ok(exit::usage("--plan needs a version")) };

@@ -36,6 +36,7 @@ mod maintenance_window; // the hours in which nodes may restart
 pub mod majors; // upgrades of Ceph and Postgres to another major version
 pub mod monitors; // questions to Ceph's monitors, and their answers
 pub mod node_report; // what a node reports about itself
+pub mod oldest; // the oldest release that can be upgraded
 mod order; // the order in which nodes restart
 pub mod outage; // reasons against a shutdown that an operator requests
 pub mod part; // the entries that a hypervisor of a large cluster follows

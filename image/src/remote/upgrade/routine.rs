@@ -102,6 +102,7 @@ pub(super) fn run(
     let operator = admin(options, file, cluster)?;
     let mut way = Way::new(cluster, operator, options.address);
     let view = way.view()?;
+    super::oldest::check(&way, &view)?;
     if options.routine.recover {
         recover(&way, &view, without, &mut publisher)?;
     }

@@ -148,7 +148,8 @@ impl<'a> Way<'a> {
         bail!("no node gives its package list:\n  {}", errors.join("\n  "))
     }
 
-    fn reach(&self, node: &Node) -> Result<Agent> {
+    /// Connects to the agent of a node.
+    pub(super) fn reach(&self, node: &Node) -> Result<Agent> {
         let host = format!("{}.{}", node.name, self.cluster.config.domain);
         let addresses = self.address.map_or_else(|| operators::addresses(node), |one| vec![one]);
         Agent::connect(&host, &addresses, &self.operator)

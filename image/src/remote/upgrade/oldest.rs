@@ -1,0 +1,56 @@
+//! Refuses to upgrade a cluster whose release is too old to run beside this one.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context as _, Result, anyhow};
+use hyper::StatusCode;
+use trilith_core::cluster::apply::{Configuration, PATH};
+use trilith_core::cluster::rollout::{View, oldest};
+use trilith_core::types::names::NodeId;
+
+use super::Way;
+use crate::exit;
+use crate::remote::node::agent::Refusal;
+
+/// The most nodes that are asked for one version. Each node that this computer cannot reach costs a timeout.
+const MOST_ASKED: usize = 3;
+
+/// Fails if a node is too old. A version whose nodes cannot be asked is only noted, because a single node that is off, or
+/// that `--address` does not reach, would otherwise prevent every upgrade.
+pub(super) fn check(way: &Way<'_>, view: &View) -> Result<()> {
+    let mut formats = BTreeMap::new();
+    for (version, mut nodes) in oldest::nodes_to_ask(view) {
+        // This computer reaches at least one coordinator.
+        nodes.sort_by_key(|id| !way.cluster.config.coordinators.contains(id));
+        match first_format(way, &nodes) {
+            Ok(format) => _ = formats.insert(version.clone(), format),
+            Err(error) => exit::note(&format!(
+                "cannot check whether {version} is new enough for a direct upgrade: {error:#}"
+            )),
+        }
+    }
+    Ok(oldest::check(view, &formats)?)
+}
+
+/// The newest record format that the first of these nodes to answer knows.
+fn first_format(way: &Way<'_>, nodes: &[NodeId]) -> Result<u16> {
+    let mut answer = Err(anyhow!("no node with this version answers"));
+    for id in nodes.iter().take(MOST_ASKED) {
+        answer = format_of(way, *id).with_context(|| format!("node {id}"));
+        if answer.is_ok() {
+            break;
+        }
+    }
+    answer
+}
+
+fn format_of(way: &Way<'_>, id: NodeId) -> Result<u16> {
+    let node = way.cluster.config.node(id).context("it is not in the cluster file")?;
+    let is_unknown = |refusal: &Refusal| refusal.code == StatusCode::NOT_FOUND;
+    match way.reach(node)?.get(PATH) {
+        Ok(answer) => Ok(serde_json::from_slice::<Configuration>(&answer)?.format),
+        // Release 0.1 does not know this path.
+        Err(error) if error.downcast_ref::<Refusal>().is_some_and(is_unknown) => Ok(0),
+        Err(error) => Err(error),
+    }
+}
