@@ -169,14 +169,14 @@ impl Api {
         read(&self.whole(answer)?)
     }
 
-    /// Asks at which position an upload with these headers continues; `None`: the node takes no extents.
-    pub(crate) fn offset(&mut self, path: &str, headers: &[(&str, String)]) -> Result<Option<u64>> {
+    /// Asks at which position an upload with these headers continues.
+    pub(crate) fn offset(&mut self, path: &str, headers: &[(&str, String)]) -> Result<u64> {
         let answer = self.request(ANSWER, |host| {
             let request = Request::put(format!("{path}?plan=true")).header(HOST, host);
             let request = headers.iter().fold(request, |it, (name, value)| it.header(*name, value));
             Ok(request.body(Full::<Bytes>::default())?)
         })?;
-        Ok(number(&answer, extents::OFFSET))
+        Ok(number(&answer, extents::OFFSET).unwrap_or_default())
     }
 
     /// Sends a GET request for a disk. Returns the size of the disk if the answer consists of extents, and the body, which

@@ -112,8 +112,7 @@ fn leftovers(all: &[Leftover]) -> String {
     show::list(["name in Ceph", "used", "content"], all.iter().map(row), "nothing is left over")
 }
 
-/// Warns of pools that are nearly full. Errors are left to the request that follows; nodes of earlier releases do not
-/// report their pools.
+/// Warns of pools that are nearly full. Errors are left to the request that follows.
 pub(super) fn warn(api: &mut Api) {
     let PoolList { pools } = api.get(POOLS).unwrap_or_default();
     for warning in pools.iter().filter_map(Pool::warning) {

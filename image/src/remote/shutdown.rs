@@ -14,7 +14,7 @@ use trilith_core::config::cluster_file::{Config, Node};
 use trilith_core::config::operators;
 use trilith_core::types::names::VmName;
 
-use super::api::{Api, Reach, is_missing};
+use super::api::{Api, Reach};
 use super::availability::STATE;
 use super::replica::agree;
 use crate::exit::Exit;
@@ -53,7 +53,7 @@ pub(crate) struct Options {
 pub(super) fn run(options: &Options) -> Result<Exit> {
     options.reach.with(|api| {
         if options.cancel {
-            api.delete(PATH).map_err(explained)?;
+            api.delete(PATH)?;
             eprintln!("there is no shutdown any more");
             return Ok(Exit::Ok);
         }
@@ -69,13 +69,6 @@ pub(super) fn run(options: &Options) -> Result<Exit> {
         }
         Ok(Exit::Ok)
     })
-}
-
-fn explained(error: anyhow::Error) -> anyhow::Error {
-    if is_missing(&error) {
-        return error.context("the cluster runs an older release: run `poweroff` on all nodes");
-    }
-    error
 }
 
 /// Shows the progress until no node answers.

@@ -31,9 +31,7 @@ use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 use hyper::Method;
 use serde_json::{Value, json};
-use trilith_core::cluster::vms::api::{
-    About, ChangeVm, NodeList, RestartVm, TIMEOUTS, VmList, VmView,
-};
+use trilith_core::cluster::vms::api::{ChangeVm, NodeList, RestartVm, VmList, VmView};
 use trilith_core::cluster::vms::usage::Usage;
 use trilith_core::types::names::{LabelKey, LabelValue, VmName};
 use trilith_core::types::vms::Power;
@@ -252,7 +250,6 @@ fn show(options: &ShowOptions) -> Result<Exit> {
 
 impl StopOptions {
     fn stop(&self, api: &mut Api, vms: Vec<VmView>) -> Result<Exit> {
-        self.check(api)?;
         let vms = change(api, vms, if self.now { Power::Cut } else { Power::Off }, self.timeout)?;
         self.several.finish(api, vms, Goal::Off)
     }
@@ -267,19 +264,8 @@ impl StopOptions {
             }
             return self.several.start(api, vms);
         }
-        self.check(api)?;
         let vms = post(api, &vms, "restart", &json!(RestartVm { timeout: self.timeout }))?;
         self.several.finish(api, vms, Goal::Running)
-    }
-
-    /// Refuses `--timeout` if a node would ignore it.
-    fn check(&self, api: &mut Api) -> Result<()> {
-        if self.timeout.is_some() && !api.get::<About>("/v1")?.can.iter().any(|it| it == TIMEOUTS) {
-            bail!(
-                "--timeout needs a newer release on all nodes: upgrade them, or shut the VM down in its OS"
-            );
-        }
-        Ok(())
     }
 }
 

@@ -173,8 +173,6 @@ pub enum Fault {
 #[serde(rename_all = "kebab-case")]
 #[expect(missing_docs, reason = "the text of each variant documents it")]
 pub enum Reason {
-    #[error("a node runs a release without this test")]
-    OldRelease,
     #[error("the node is a container")]
     Container,
     #[error("the node takes no VMs")]

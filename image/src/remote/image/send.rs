@@ -8,8 +8,6 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
 use http_body_util::StreamBody;
 use hyper::StatusCode;
 use hyper::body::{Bytes, Frame};
@@ -18,11 +16,9 @@ use nix::unistd::{Whence, lseek};
 use ring::digest::{Context, SHA256};
 use serde::de::DeserializeOwned;
 use trilith_core::cluster::vms::extents::{self, BLOCK, LONGEST};
-use trilith_core::cluster::vms::image_file::Kind;
 
 use super::disk::Disk;
 use super::part::Part;
-use super::source::{Checksum, Upload};
 use crate::build::hex;
 use crate::progress::Progress;
 use crate::remote::api::{Api, Refusal, has_code};
@@ -60,28 +56,26 @@ struct Survey {
 /// Sends a disk and reads the answer.
 pub(crate) fn send<T: DeserializeOwned>(
     api: &mut Api,
-    (path, plain): Place<'_>,
+    (path, mut headers): Place<'_>,
     disk: &Disk,
     digest: Digest,
     progress: Progress,
 ) -> Result<T> {
     let survey = Arc::new(Survey::of(disk, digest, progress)?);
-    let (mut headers, kind) = (plain.clone(), if disk.is_raw { "raw" } else { "file" });
+    let kind = if disk.is_raw { "raw" } else { "file" };
     headers.push((extents::UPLOAD, format!("{} {} {kind}", survey.digest, survey.size)));
     let (reached, mut failed) = (Cell::new(0), None);
     loop {
         let (is_sent, before) = (Arc::new(AtomicBool::new(false)), reached.get());
         let tried = api.offset(path, &headers).and_then(|from| {
-            let Some(from) = from else { return Ok(None) };
             reached.set(from);
             let headers = [headers.clone(), vec![(extents::OFFSET, from.to_string())]].concat();
             let all = || frames(Arc::clone(&survey), from, Arc::clone(&is_sent), progress);
             let body = || Ok(StreamBody::new(futures_util::stream::iter(all())));
-            api.upload::<T, _>(path, &headers, body).map(Some)
+            api.upload::<T, _>(path, &headers, body)
         });
         let error = match tried {
-            Ok(Some(answer)) => return Ok(answer),
-            Ok(None) => return whole(api, (path, plain), disk, progress),
+            Ok(answer) => return Ok(answer),
             Err(error) => error,
         };
         if waits_for_room(&error, progress) {
@@ -113,20 +107,6 @@ pub(crate) fn waits_for_room(error: &anyhow::Error, progress: Progress) -> bool 
         thread::sleep(ROOM);
     }
     is_full
-}
-
-/// Sends every byte, to a node of a release that knows no extents.
-fn whole<T: DeserializeOwned>(
-    api: &mut Api,
-    (path, mut headers): Place<'_>,
-    Disk { part, is_raw }: &Disk,
-    progress: Progress,
-) -> Result<T> {
-    let is_clear = !is_raw || (part.kind()? == Kind::Unknown && part.size.is_multiple_of(512));
-    ensure!(is_clear, "the nodes would not take this file as a raw disk: upgrade them");
-    let sha256 = Checksum::default().verify(part, progress)?;
-    headers.push(("digest", format!("sha-256={}", BASE64_STANDARD.encode(sha256))));
-    api.upload(path, &headers, || Upload::of(part, progress))
 }
 
 /// The stream from a position on. Sets `is_over` at its end, and if the file fails.
@@ -235,6 +215,7 @@ mod tests {
     use tempfile::NamedTempFile;
 
     use super::*;
+    use crate::remote::image::source::Checksum;
 
     /// A file with two bytes of data, which lie in different objects.
     fn survey(size: u64, digest: Digest) -> (NamedTempFile, Arc<Survey>) {

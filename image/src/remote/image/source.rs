@@ -102,7 +102,7 @@ impl Upload {
         Self::of(&Part::whole(path)?, progress)
     }
 
-    pub(super) fn of(part: &Part, progress: Progress) -> Result<Self> {
+    fn of(part: &Part, progress: Progress) -> Result<Self> {
         let (file, left) = (part.reader(0)?.into_inner(), part.size);
         Ok(Self { file, left, sent: progress.bytes("sending", left), progress })
     }

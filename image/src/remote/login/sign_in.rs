@@ -64,7 +64,7 @@ fn line() -> io::Result<String> {
     io::stdin().lines().next().transpose().map(Option::unwrap_or_default)
 }
 
-/// Whether the cluster has an identity provider. Older releases refuse the question.
+/// Whether the cluster has an identity provider.
 pub(super) fn has_provider(api: &mut Api) -> bool {
     api.get::<Offer>("/v1/oidc").is_ok_and(|it| it.issuer.is_some())
 }

@@ -95,9 +95,6 @@ fn explained(error: anyhow::Error, node: &str, action: Action) -> anyhow::Error 
              Wait until that is over, or accept it with `trilith node {node} {action} --force`",
             why.replace('\n', "\n  ")
         ),
-        Some(Refusal { code: StatusCode::NOT_FOUND, .. }) => anyhow!(
-            "{node} runs an older release without this command: drain it, and run `{action}` there"
-        ),
         Some(Refusal { code: StatusCode::SERVICE_UNAVAILABLE, why }) => {
             anyhow!("{node} cannot take the command ({why}): run `{action}` there")
         }

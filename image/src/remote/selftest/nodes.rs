@@ -57,7 +57,7 @@ pub(super) fn ask<T: DeserializeOwned>(
 }
 
 /// The status with which an agent has refused a request.
-pub(super) fn status(error: &anyhow::Error) -> Option<StatusCode> {
+fn status(error: &anyhow::Error) -> Option<StatusCode> {
     error.downcast_ref::<Refusal>().map(|refusal| refusal.code)
 }
 
@@ -98,10 +98,6 @@ fn one(access: Access<'_>, node: &Node, report: &Report) -> Result<Findings> {
         Ok(()) if is_interrupted() => (Outcome::NotTested(Reason::Interrupted), String::new()),
         Ok(()) => return Ok(found),
         Err(error) if status(&error) == Some(StatusCode::FORBIDDEN) => return Err(error),
-        Err(error) if status(&error) == Some(StatusCode::NOT_FOUND) => {
-            found.obstacle = Some(Reason::OldRelease);
-            (Outcome::NotTested(Reason::OldRelease), String::new())
-        }
         Err(error) => (Outcome::Failed(Fault::Silent), format!("{error:#}")),
     };
     found.lines.push((Line::new(Check::Agent, outcome), detail));

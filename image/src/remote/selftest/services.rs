@@ -3,14 +3,14 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use hyper::{Method, StatusCode};
+use hyper::Method;
 use trilith_core::cluster::alerts::api::Deliveries;
 use trilith_core::cluster::backups::api::BackupList;
 use trilith_core::cluster::selftest::probes::{POWER, Power};
 use trilith_core::cluster::selftest::{Check, Fault, Line, Outcome, Reason, guest};
 use trilith_core::config::cluster_file::Node;
 
-use super::nodes::{Access, ask, status};
+use super::nodes::{Access, ask};
 use super::report::Report;
 use super::{AGAIN, is_interrupted};
 use crate::remote::api::{Api, is_missing};
@@ -52,20 +52,15 @@ fn login(access: Access<'_>, node: &Node) -> Result<Power, Reason> {
     if node.bmc.is_none() && node.outlets.is_empty() {
         return Err(Reason::NotConfigured);
     }
-    let mut reason = Reason::NotYet;
     for coordinator in access.0.coordinator_nodes() {
         if is_interrupted() {
             return Err(Reason::Interrupted);
         }
-        match ask(access, coordinator, POWER, &node.id) {
-            Ok(power) => return Ok(power),
-            Err(error) if status(&error) == Some(StatusCode::NOT_FOUND) => {
-                reason = Reason::OldRelease;
-            }
-            Err(_) => {}
+        if let Ok(power) = ask(access, coordinator, POWER, &node.id) {
+            return Ok(power);
         }
     }
-    Err(reason)
+    Err(Reason::NotYet)
 }
 
 /// Sends a test message to each receiver.
@@ -89,9 +84,6 @@ pub(super) fn receivers(api: &mut Api, report: &mut Report) {
             Ok(Some(None)) => (Outcome::Passed, String::new()),
             Ok(Some(Some(why))) => (Outcome::Failed(Fault::Undelivered), why),
             Ok(None) => (Outcome::NotTested(Reason::NotApplied), String::new()),
-            Err(error) if is_missing(error) => {
-                (Outcome::NotTested(Reason::OldRelease), String::new())
-            }
             Err(error) => (Outcome::Failed(Fault::RequestFails), format!("{error:#}")),
         };
         report

@@ -39,7 +39,7 @@ pub(super) fn run(way: &mut Way<'_>, service: Service, options: &Options) -> Res
     {
         config::print(&plan::service(&view, service, versions))?;
     }
-    // Nodes with an older release could not give the reason.
+    // A refusal must come before the question, and also with --plan.
     command(&view, said)?;
     if options.what.plan {
         return Ok(Exit::Ok);

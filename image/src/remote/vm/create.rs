@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use anyhow::Result;
 use clap::Args;
 use hyper::Method;
-use trilith_core::cluster::vms::api::{About, COPIES, CreateVms, SeedRequest, VmList, VmView};
+use trilith_core::cluster::vms::api::{CreateVms, SeedRequest, VmList, VmView};
 use trilith_core::cluster::vms::templates::TemplateOptions;
-use trilith_core::types::names::{NodeName, SnapshotName, SshKey, VmName};
+use trilith_core::types::names::{NodeName, SnapshotName, VmName};
 use trilith_core::types::vms::{Power, Spec};
 
 use super::description::Description;
@@ -143,16 +143,11 @@ impl New {
         let user_data = self.user_data.as_deref().map(user_data::read).transpose()?;
         let network_config = self.network_config.as_deref().map(user_data::text).transpose()?;
         self.reach.with(|api| {
-            let TemplateOptions { spec, mut ssh_keys } = match settings.nodes(api)? {
+            let TemplateOptions { spec, ssh_keys } = match settings.nodes(api)? {
                 Ok(on) => describe(api, &names, &on)?,
                 Err(reason) => return Ok(exit::usage(&reason)),
             };
-            let mut keys = keys.to_vec();
-            // Older releases take ECDSA keys only as user data.
-            if ssh_keys.iter().any(SshKey::is_ecdsa) && !knows_copies(api)? {
-                keys.extend(ssh_keys.extract_if(.., |it| it.is_ecdsa()).map(|it| it.to_string()));
-            }
-            let user_data = user_data::with_keys(user_data, &keys)?;
+            let user_data = user_data::with_keys(user_data, keys)?;
             let has_seed = user_data.is_some() || network_config.is_some() || !ssh_keys.is_empty();
             if has_seed && let Some(text) = seed::warning(&spec) {
                 exit::note(text);
@@ -177,11 +172,6 @@ impl New {
         let Outcome { vms, failed } = follow(api, vms, goal)?;
         end(vms, &failed, self.json)
     }
-}
-
-/// Whether the cluster has the feature [`COPIES`].
-pub(super) fn knows_copies(api: &mut Api) -> Result<bool> {
-    Ok(api.get::<About>("/v1")?.can.iter().any(|it| it == COPIES))
 }
 
 /// Returns the name of the group of VMs that run on different nodes: the first name without its number.

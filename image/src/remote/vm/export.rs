@@ -16,7 +16,6 @@ use trilith_core::cluster::vms::snapshots::{NewSnapshot, Snapshot};
 use trilith_core::types::names::{SnapshotName, VmName};
 use trilith_core::types::vms::volumes;
 
-use super::create::knows_copies;
 use super::{one, path, snapshots};
 use crate::exec;
 use crate::exit::{self, Exit};
@@ -75,16 +74,10 @@ pub(super) fn run(options: &Options) -> Result<Exit> {
     let format = target.checked_format()?;
     target.reach.with(|api| {
         let vm: VmView = api.get(&path(name))?;
-        let has_copies = knows_copies(api)?;
-        if (vm.state == ViewState::Off || !has_copies) && snapshot.is_none() && !all_disks {
+        if vm.state == ViewState::Off && snapshot.is_none() && !all_disks {
             let source = format!("{}/disks/{disk}", path(name));
             return save(api, &[(source, target.output.clone())], format);
         }
-        // An older node would ignore the snapshot, and send the present content.
-        ensure!(
-            has_copies,
-            "this cluster only exports single disks of VMs that are off: upgrade it"
-        );
         if let Some(snapshot) = snapshot {
             let found = snapshots::find(api, name, snapshot)?;
             return save(api, &options.files(&vm, &found), format);

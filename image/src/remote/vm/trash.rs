@@ -5,9 +5,7 @@ use clap::Args;
 use hyper::Method;
 use trilith_core::cluster::vms::PURGED;
 use trilith_core::cluster::vms::api::check::protected;
-use trilith_core::cluster::vms::api::{
-    About, RestoreVm, TRASH, TrashVm, ViewState, VmList, VmView,
-};
+use trilith_core::cluster::vms::api::{RestoreVm, TrashVm, ViewState, VmList, VmView};
 use trilith_core::types::names::{Period, VmName};
 
 use super::follow::{Goal, Outcome, follow};
@@ -77,10 +75,7 @@ pub(super) fn delete(DeleteOptions { several, keep, purge, yes }: &DeleteOptions
         if let Some(vm) = vms.iter().find(|vm| vm.spec.protect) {
             anyhow::bail!(protected(&vm.name));
         }
-        let is_kept = !purge && api.get::<About>("/v1")?.can.iter().any(|word| word == TRASH);
-        if !purge && !is_kept {
-            exit::note("there is no trash until all nodes are upgraded");
-        }
+        let is_kept = !purge;
         for line in vms.iter().filter_map(|vm| left_behind(vm, is_kept)) {
             exit::note(&line);
         }

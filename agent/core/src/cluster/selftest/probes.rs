@@ -1,5 +1,5 @@
 //! The measurements of the agents for `trilith cluster test`, and the decisions that follow from them. All paths take POST
-//! requests of admins. An earlier release answers with 404.
+//! requests of admins.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

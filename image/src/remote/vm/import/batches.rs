@@ -55,7 +55,7 @@ impl Target {
         let size = size.next_multiple_of(512);
         let upload = format!("{} {size} raw", blake3::hash(version.as_bytes()));
         let headers = [(extents::UPLOAD, upload.clone())];
-        let from = patiently(progress, || api.offset(&path, &headers))?.unwrap_or_default();
+        let from = patiently(progress, || api.offset(&path, &headers))?;
         if from > 0 {
             progress.step(&format!("continuing at {} MiB", from >> 20));
         }
