@@ -62,7 +62,7 @@ impl Description {
         let Keys { plain, for_user_data } = Keys::read(&self.ssh_key)?;
         ensure!(
             for_user_data.is_empty(),
-            "a template cannot save an ECDSA key or a key with options: give the key to `trilith vm create`"
+            "a template cannot save a key with options: give the key to `trilith vm create`"
         );
         Ok(plain)
     }

@@ -5,7 +5,6 @@ use crate::cluster::records::{Key, Refusal, Snapshot, Transaction};
 use crate::cluster::vms::api::check;
 use crate::cluster::vms::format;
 use crate::cluster::vms::templates::Template;
-use crate::types::names::SshKey;
 
 /// The template with this name.
 pub fn find<'a>(records: &'a Snapshot, name: &str) -> Result<&'a Template, Refusal> {
@@ -16,12 +15,6 @@ pub fn find<'a>(records: &'a Snapshot, name: &str) -> Result<&'a Template, Refus
 /// Creates or replaces a template.
 pub fn save(cluster: Cluster<'_>, template: &Template) -> Result<Transaction, Refusal> {
     let spec = &template.options.spec;
-    // An older `trilith` could not parse the list of templates.
-    if template.options.ssh_keys.iter().any(SshKey::is_ecdsa) {
-        return Err(Refusal::conflict(
-            "a template cannot save an ECDSA key: give the key to `trilith vm create`",
-        ));
-    }
     cluster.check(|known| check::new(spec, known))?;
     // An older node would answer with the template, but without the settings that it does not know.
     cluster.require(format::of_spec(spec))?;
