@@ -1,6 +1,6 @@
 //! `trilith apply`: brings a changed cluster file to the running nodes.
 
-pub(crate) mod backup_key; // only new releases get a replaced key of the backups
+mod backup_key; // the key of the backups in a replacement of servers
 mod coordinators; // changes the list of coordinators step by step
 mod dns; // the records of VMs leave before their section
 mod hold; // no fence while links change
@@ -157,11 +157,8 @@ fn apply(cluster: &Cluster, unlocked: &mut Unlocked<'_>, options: &Options) -> R
         let nodes = change.as_ref().map_or_else(|| new.missing(&cluster.config), Change::text);
         [review.text(), new.text(&cluster.config), nodes, review.losses()].concat()
     })?;
-    if let Some(change) = &change {
-        change.check_backup_key(unlocked)?;
-        if !change.refusals.is_empty() {
-            return Ok(Exit::Failed);
-        }
+    if change.as_ref().is_some_and(|change| !change.refusals.is_empty()) {
+        return Ok(Exit::Failed);
     }
     if options.plan {
         return Ok(Exit::Ok);

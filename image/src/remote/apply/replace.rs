@@ -78,7 +78,7 @@ pub(crate) fn run(options: &Options) -> Result<Exit> {
     };
     let state = begin(&cluster, &mut unlocked, &named, options.force)?;
     let change = Change::find(&cluster, &unlocked)?;
-    let key = BackupKey::of(&change, &mut unlocked, &state);
+    let key = BackupKey::of(&mut unlocked, &state);
     if options.plan {
         change.check(&state.nodes)?;
         return config::print(&report::plan(&cluster.config, &state, key)).map(|()| Exit::Ok);

@@ -8,7 +8,6 @@ use clap::Args;
 use crate::cluster::{Access, Cluster, file};
 use crate::exit::{self, Exit};
 use crate::output::NewFiles;
-use crate::remote::apply::backup_key;
 use crate::terminal::agree;
 
 /// Write the key of the backups to a file. Keep it away from the cluster.
@@ -41,7 +40,6 @@ pub(super) fn run(Options { output, replace, yes, cluster, access }: &Options) -
     };
     let key = unlocked.backup_key(*replace)?;
     if *replace {
-        backup_key::check(&cluster, &unlocked)?;
         agree(*yes, "The copies of the present key will no longer open the targets of backups.")?;
     }
     // The secrets file gets a new key only if its copy exists.

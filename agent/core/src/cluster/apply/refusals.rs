@@ -2,7 +2,7 @@
 
 use super::coordinators::{idle, name};
 use super::{Alive, Configuration, Difference, Stage};
-use crate::config::cluster_file::{Config, LinkKind, Node, NodeNetwork, Role, Subnet};
+use crate::config::cluster_file::{Config, Node, Role};
 use crate::node::ceph::osds::Osds;
 use crate::types::names::NodeId;
 use crate::types::problem::{Problem, problem};
@@ -24,7 +24,6 @@ pub fn refusals(before: &Config, after: &Config, alive: &Alive<'_>) -> Vec<Probl
         refusals.extend(releases(before, after, alive));
         refusals.extend(networks(before, after));
     }
-    refusals.extend(new_layout(before, after, alive));
     refusals.extend(renamed(before, after));
     refusals.extend(other_witness(before, after));
     refusals.extend(moved_monitors(before, after));
@@ -105,7 +104,7 @@ fn present(before: &Config) -> String {
     format!("`coordinators: [{}]`", ids.join(", "))
 }
 
-/// Older releases cannot change the list one coordinator at a time.
+/// The list does not change while the coordinators run different releases, as in a rollout.
 fn releases(before: &Config, after: &Config, alive: &Alive<'_>) -> Option<Problem> {
     let all = before.coordinators.union(&after.coordinators);
     let mixed = mixed(before, after, alive, all)?;
@@ -124,31 +123,6 @@ fn mixed<'a>(
     let (other, its) = all.find(|(_, other)| *other != version)?;
     let [first, other] = [first, other].map(|id| name(before, after, id));
     Some(format!("{first} runs {version}, and {other} runs {its}"))
-}
-
-/// Older releases refuse the keys of some network layouts, so only a part of the nodes would change.
-fn new_layout(before: &Config, after: &Config, alive: &Alive<'_>) -> Option<Problem> {
-    if has_newer_keys(before) || !has_newer_keys(after) {
-        return None;
-    }
-    let mixed = mixed(before, after, alive, alive.keys())?;
-    let reason =
-        format!("{mixed}, and one of them may not know the new keys: upgrade the cluster first");
-    Some(problem("networks", reason))
-}
-
-fn has_newer_keys(config: &Config) -> bool {
-    let of_subnet = |it: &Subnet| {
-        it.offset.is_some()
-            || !it.routes.is_empty()
-            || it.gateway.is_some_and(|gateway| Subnet::is_outside(it.net, gateway))
-    };
-    let of_node = |node: &Node| {
-        node.networks.iter().any(NodeNetwork::is_ring)
-            || node.links.values().any(|it| matches!(it.kind, LinkKind::Bridge { stp: true, .. }))
-    };
-    config.networks.distinct.iter().any(|it| it.is_routed() || it.subnets.iter().any(of_subnet))
-        || config.nodes.values().any(of_node)
 }
 
 /// A changed network can require that all nodes change at the same time.

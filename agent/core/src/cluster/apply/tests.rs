@@ -112,19 +112,6 @@ fn a_file_is_no_difference_to_itself() {
 }
 
 #[test]
-fn new_network_keys_wait_until_all_nodes_run_one_release() {
-    let plain = edited("");
-    let routed = edited("0.254, floating => 0.254, routes: [{to: 10.8.0.0/16}], floating");
-    let (old, new) = (working(), NodeStatus::new("2027.1.1-1".into()));
-    let refused = |before: &Config, statuses: [&NodeStatus; 2]| {
-        refusals(before, &routed, &plain.nodes.keys().copied().zip(statuses).collect()).len()
-    };
-    assert_eq!(refused(&plain, [&old, &new]), 1);
-    assert_eq!(refused(&plain, [&new, &new]), 0);
-    assert_eq!(refused(&routed, [&old, &new]), 0, "both releases have accepted the keys");
-}
-
-#[test]
 fn a_new_password_of_bgp_does_not_go_node_by_node() {
     let node = |file: &str, bgp: Option<&str>| -> Configuration {
         let mut answer =
