@@ -9,7 +9,6 @@ use crate::types::problem::Problem;
 
 mod faults; // the faults of a subject, in any state
 pub mod hosting; // running VMs, and free memory for others
-mod legacy; // reads the texts of older releases as typed values
 pub mod restart_lock; // which coordinator may restart a service next
 #[cfg(test)]
 pub(crate) mod tests;
@@ -194,7 +193,6 @@ pub struct NodeStatus {
     /// The origin and the problems of the node bundle.
     pub bundle: BundleStatus,
     /// The status of every subject, by its name.
-    #[serde(deserialize_with = "legacy::subjects")]
     pub subjects: BTreeMap<String, SubjectStatus>,
     /// The agents of the other nodes that this agent watches, by node name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]

@@ -6,11 +6,11 @@ status:
   bundle: {source: /var/lib/trilith/bundle.cred, problems: []}
   peers: {n2: {since: 1795264100, silent: '10.0.0.2:29810: no answer'}, n3: {since: 1795264100, silent: '10.0.0.3:29810: no answer'}}
   subjects:
-    ceph: {state: converged, since: 1795264100, has_converged: true, has_settled: true, steps_applied: 0, passes: 1, last_pass_us: 900, details: {role: leader, leader: n1, members: {n1: leader}}}
-    frr: {state: converged, since: 1795264100, has_converged: true, has_settled: true, steps_applied: 0, passes: 1, last_pass_us: 900, details: {role: route reflector, members: {router1: 'established since 2026-11-22T03:00:00Z'}}}
-    libvirt: {state: converged, since: 1795264100, has_converged: true, has_settled: true, steps_applied: 0, passes: 1, last_pass_us: 900, details: {more: {kvm: works, libvirt: 11.3.0, machines: '2 running, 2 defined', qemu: 10.0.13}}}
+    ceph: {state: converged, since: 1795264100, has_converged: true, has_settled: true, steps_applied: 0, passes: 1, last_pass_us: 900, details: {role: leader, leader: n1, members: {n1: leader}, values: {members: {n1: leader}}}}
+    frr: {state: converged, since: 1795264100, has_converged: true, has_settled: true, steps_applied: 0, passes: 1, last_pass_us: 900, details: {role: route reflector, members: {router1: 'established since 2026-11-22T03:00:00Z'}, values: {sessions: {router1: {state: established, since: 1795316400}}}}}
+    libvirt: {state: converged, since: 1795264100, has_converged: true, has_settled: true, steps_applied: 0, passes: 1, last_pass_us: 900, details: {more: {kvm: works, libvirt: 11.3.0, machines: '2 running, 2 defined', qemu: 10.0.13}, values: {libvirt: {version: 11.3.0, qemu: 10.0.13, running_vms: 2, defined_vms: 2}, kvm: {works: true}}}}
     network: {state: converged, since: 1795264100, has_converged: true, has_settled: true, steps_applied: 0, passes: 1, last_pass_us: 900}
-    osds: {state: converged, since: 1795264100, has_converged: true, has_settled: true, steps_applied: 0, passes: 1, last_pass_us: 900, details: {more: {nvme1n1: 'osd 3, active', sdb: 'osd 7, active'}}}
-    patroni: {state: converged, since: 1795264100, has_converged: true, has_settled: true, steps_applied: 0, passes: 1, last_pass_us: 900, details: {role: leader, leader: n1, members: {n1: leader}}}
+    osds: {state: converged, since: 1795264100, has_converged: true, has_settled: true, steps_applied: 0, passes: 1, last_pass_us: 900, details: {more: {nvme1n1: 'osd 3, active', sdb: 'osd 7, active'}, values: {osds: [{number: 3, disk: nvme1n1, state: active}, {number: 7, disk: sdb, state: active}]}}}
+    patroni: {state: converged, since: 1795264100, has_converged: true, has_settled: true, steps_applied: 0, passes: 1, last_pass_us: 900, details: {role: leader, leader: n1, members: {n1: leader}, values: {members: {n1: leader}}}}
     services: {state: converged, since: 1795264100, has_converged: true, has_settled: true, steps_applied: 0, passes: 1, last_pass_us: 900}
-    zookeeper: {state: converged, since: 1795264100, has_converged: true, has_settled: true, steps_applied: 0, passes: 1, last_pass_us: 900, details: {role: standalone, leader: n1, members: {n1: standalone}}}
+    zookeeper: {state: converged, since: 1795264100, has_converged: true, has_settled: true, steps_applied: 0, passes: 1, last_pass_us: 900, details: {role: standalone, leader: n1, members: {n1: standalone}, values: {members: {n1: standalone}}}}

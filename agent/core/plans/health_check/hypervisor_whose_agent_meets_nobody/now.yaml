@@ -6,7 +6,7 @@ status:
   bundle: {source: /var/lib/trilith/bundle.cred, problems: []}
   peers: {n1: {since: 1795264100, silent: '10.0.0.1:29810: invalid peer certificate'}, n2: {since: 1795264100, silent: '10.0.0.2:29810: invalid peer certificate'}, n3: {since: 1795264100, silent: '10.0.0.3:29810: invalid peer certificate'}}
   subjects:
-    libvirt: {state: converged, since: 1795264100, has_converged: true, has_settled: true, steps_applied: 0, passes: 1, last_pass_us: 900, details: {more: {kvm: works, libvirt: 11.3.0, machines: '2 running, 2 defined', qemu: 10.0.13}}}
+    libvirt: {state: converged, since: 1795264100, has_converged: true, has_settled: true, steps_applied: 0, passes: 1, last_pass_us: 900, details: {more: {kvm: works, libvirt: 11.3.0, machines: '2 running, 2 defined', qemu: 10.0.13}, values: {libvirt: {version: 11.3.0, qemu: 10.0.13, running_vms: 2, defined_vms: 2}, kvm: {works: true}}}}
     network: {state: converged, since: 1795264100, has_converged: true, has_settled: true, steps_applied: 0, passes: 1, last_pass_us: 900}
-    osds: {state: converged, since: 1795264100, has_converged: true, has_settled: true, steps_applied: 0, passes: 1, last_pass_us: 900, details: {more: {nvme1n1: 'osd 3, active', sdb: 'osd 7, active'}}}
+    osds: {state: converged, since: 1795264100, has_converged: true, has_settled: true, steps_applied: 0, passes: 1, last_pass_us: 900, details: {more: {nvme1n1: 'osd 3, active', sdb: 'osd 7, active'}, values: {osds: [{number: 3, disk: nvme1n1, state: active}, {number: 7, disk: sdb, state: active}]}}}
     services: {state: converged, since: 1795264100, has_converged: true, has_settled: true, steps_applied: 0, passes: 1, last_pass_us: 900}

@@ -1,7 +1,4 @@
 //! Texts for people, made from the typed values of a subject.
-//!
-//! Older releases without typed values decide from some of these texts. So the texts of all states that they know must
-//! not change while such a release can run in the same cluster.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
