@@ -39,7 +39,7 @@ pub(crate) async fn report(monitor: &Monitor) -> Report {
     Report { status, vitals: Some(Vitals { crashed, clock, ..state.vitals.clone() }) }
 }
 
-/// Asks a node. Without its monitor, as in an older release, the agent answers.
+/// Asks a node. If its monitor is down, the agent answers.
 async fn ask(monitor: &Monitor, id: NodeId) -> Report {
     if id == monitor.settings.node {
         return report(monitor).await;

@@ -184,6 +184,7 @@ async fn relay(monitor: &Monitor, order: &Order) -> Result<Sent> {
     });
     let mut failure = None;
     for id in all {
+        // Release 0.3 names the recipients only if there is a query.
         match json(monitor.post(id, "/send?recipients", order).timeout(SLOW)).await {
             Err(error) if !mail::is_denied(&error) => failure = failure.or(Some(error)),
             result => return result,

@@ -106,13 +106,9 @@ async fn obey(monitor: Own, Json(order): Json<Order>) -> Response {
     reply(result)
 }
 
-/// Sends for the leader. An older release asks without a query, and takes any answer but `null` for a failure.
-async fn send(
-    monitor: Own,
-    RawQuery(query): RawQuery,
-    Json(order): Json<notify::Order>,
-) -> Response {
-    reply(notify::send(&monitor, &order).await.map(|sent| query.and(sent)))
+/// Sends for the leader.
+async fn send(monitor: Own, Json(order): Json<notify::Order>) -> Response {
+    reply(notify::send(&monitor, &order).await)
 }
 
 /// Takes a change of the ledger from the leader.

@@ -55,8 +55,7 @@ function restore(target, backup) {
     },
     changes({ name, pool, start, salvage }) {
       const body = { name: name === own ? undefined : name, pool: pool || undefined, start: !!start };
-      // A coordinator with an older release refuses the field, even if it is false.
-      return [request(target, backup, { ...body, salvage: salvage ? true : undefined })];
+      return [request(target, backup, { ...body, salvage: !!salvage })];
     },
   };
 }
