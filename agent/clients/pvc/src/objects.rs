@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use trilith_core::cluster::records::{Key, Kind, Record, Refusal, Table, Transaction, Versioned};
 use trilith_core::cluster::vms::changes::Cluster;
-use trilith_core::cluster::vms::format::EIGHTH;
 use trilith_core::types::names::{ImageName, TemplateName, VolumeId};
 use trilith_core::types::vms::{Disk, Spec};
 use utoipa::ToSchema;
@@ -77,7 +76,6 @@ impl Replace {
         objects: &Table<String, Versioned<Object>>,
     ) -> Result<Option<Transaction>, Refusal> {
         let (Self { old, new }, key, records) = (self, self.key()?, cluster.records);
-        cluster.require(EIGHTH)?;
         if objects.get(&key.name).map(|it| &it.value) != old.as_ref() {
             return Ok(None);
         }

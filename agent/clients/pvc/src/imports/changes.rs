@@ -6,7 +6,6 @@ use trilith_core::cluster::records::{Key, Refusal, Snapshot, Table, Transaction,
 use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::api::check;
 use trilith_core::cluster::vms::changes::{Cluster, Draft, places};
-use trilith_core::cluster::vms::format::{EIGHTH, TWELFTH};
 use trilith_core::types::names::{BadValue, VmName};
 use trilith_core::types::vms::Power;
 
@@ -39,7 +38,6 @@ pub fn begin(
     name: &VmName,
     (round, id): (&Round, &str),
 ) -> Result<(Import, Transaction), Refusal> {
-    cluster.require(EIGHTH)?;
     let mut others = imports.values().map(|it| &it.value);
     if let Some(Import { name, .. }) = others.find(|it| it.round.id == round.id && it.name != *name)
     {
@@ -79,8 +77,6 @@ pub fn open(
     name: &str,
     round: &str,
 ) -> Result<Import, Refusal> {
-    // An older release would leave the volumes of uploads behind when it deletes the import.
-    cluster.require(TWELFTH)?;
     let import = &present(imports, name, round)?.value;
     is_new(cluster.records, import).map(|()| import.clone())
 }

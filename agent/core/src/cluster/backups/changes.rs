@@ -2,13 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use super::jobs::{self, AUTOMATIC, Job, Purpose, Queue, Work, has_data};
+use super::jobs::{self, AUTOMATIC, Job, Queue, Work, has_data};
 use super::{items, owner};
 use crate::cluster::records::{Key, Refusal, Snapshot, Transaction};
 use crate::cluster::vms::Vm;
 use crate::cluster::vms::api::check::MOST;
 use crate::cluster::vms::changes::Cluster;
-use crate::cluster::vms::format::{EIGHTH, ELEVENTH};
 use crate::types::names::{BackupName, NodeId, VmName};
 
 pub mod replace; // restores in place
@@ -57,11 +56,6 @@ pub fn backup(records: &Snapshot, vms: &[VmName]) -> Result<(String, Work), Refu
 
 /// Creates a job that a person requests.
 pub fn submit(cluster: Cluster<'_>, job: &Job) -> Result<Transaction, Refusal> {
-    cluster.require(if job.purpose == Purpose::Plain && !job.salvages {
-        EIGHTH
-    } else {
-        ELEVENTH
-    })?;
     if cluster.records.jobs.values().filter(|it| it.value.is_open()).count() >= OPEN {
         return Err(Refusal::conflict(format!("{OPEN} jobs are waiting: try again later")));
     }
@@ -90,7 +84,7 @@ pub fn runnable<'a>(cluster: Cluster<'a>, target: &BackupName, queue: Queue) -> 
     let (mut all, node) = (jobs_of(cluster.records, target), Some(cluster.settings.node));
     all.retain(|it| it.is_open() && it.work.queue() == queue);
     let Some(target) = cluster.settings.backups.targets.get(target) else { return Vec::new() };
-    if all.is_empty() || cluster.require(EIGHTH).is_err() {
+    if all.is_empty() {
         return Vec::new();
     }
     let alive = alive(cluster);
@@ -98,7 +92,7 @@ pub fn runnable<'a>(cluster: Cluster<'a>, target: &BackupName, queue: Queue) -> 
         !it.swaps() || it.node == node || it.node.is_none_or(|it| !alive.contains(&it))
     });
     let is_own = |job: &Job| jobs::runner(target, Some(job), &alive) == node;
-    if queue != Queue::Restore || cluster.require(ELEVENTH).is_err() {
+    if queue != Queue::Restore {
         return jobs::first(queue, &all).into_iter().filter(|it| is_own(it)).collect();
     }
     // A VM would lose a CD that is not there yet.

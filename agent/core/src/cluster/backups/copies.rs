@@ -15,7 +15,6 @@ use super::items;
 use super::jobs::{Job, Work, tries};
 use super::orders::Progress;
 use crate::cluster::vms::changes::Cluster;
-use crate::cluster::vms::format::ELEVENTH;
 use crate::types::names::NodeId;
 
 #[cfg(test)]
@@ -130,8 +129,7 @@ fn terms(cluster: Cluster<'_>, job: &Job) -> String {
 /// The nodes that work on a job. A limit of the rate needs a single sender.
 fn crew(cluster: Cluster<'_>, job: &Job) -> BTreeSet<NodeId> {
     let target = cluster.settings.backups.targets.get(&job.view.target);
-    let is_shared = target.is_some_and(|it| it.location.node().is_none() && it.rate.is_none())
-        && cluster.require(ELEVENTH).is_ok();
+    let is_shared = target.is_some_and(|it| it.location.node().is_none() && it.rate.is_none());
     is_shared.then(|| alive(cluster)).into_iter().flatten().chain(job.node).collect()
 }
 

@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 use super::jobs::{Work, has_data};
 use crate::cluster::selftest::guest;
 use crate::cluster::vms::changes::Cluster;
-use crate::cluster::vms::format::ELEVENTH;
 use crate::cluster::vms::volume::{Volume, VolumeState};
 use crate::cluster::vms::{Image, Vm};
 use crate::types::vms::volumes;
@@ -98,11 +97,8 @@ pub fn lasting(cluster: Cluster<'_>) -> impl Iterator<Item = &Vm> {
     vms.filter(move |vm| !guest::is_of_a_test(vm) && !proofs.contains(&vm.id))
 }
 
-/// The volumes that no backup of a VM includes, and the images. There are none until all nodes can restore them.
+/// The volumes that no backup of a VM includes, and the images.
 pub fn objects(cluster: Cluster<'_>) -> Vec<Object> {
-    if cluster.require(ELEVENTH).is_err() {
-        return Vec::new();
-    }
     let records = cluster.records;
     let attached = records.vms.values().flat_map(|vm| &vm.value.attached);
     let used: BTreeSet<_> = attached.filter(|it| !it.leaving).map(|it| &it.id).collect();

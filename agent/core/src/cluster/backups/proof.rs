@@ -9,7 +9,6 @@ use super::jobs::{Job, Purpose, Work};
 use super::restore::Restore;
 use crate::cluster::records::{Refusal, Snapshot, Transaction};
 use crate::cluster::vms::changes::Cluster;
-use crate::cluster::vms::format::ELEVENTH;
 use crate::cluster::vms::{Vm, Volumes};
 use crate::types::names::{BackupName, BadValue, VmId};
 use crate::types::vms::startup::Startup;
@@ -24,7 +23,7 @@ pub fn choose<'a>(cluster: Cluster<'_>, job: &Job, newest: &'a [Backup]) -> Opti
     let Work::Schedule(name) = &job.work else { return None };
     let mut earlier = jobs_of(cluster.records, &job.view.target);
     earlier.retain(|it| it.purpose == Purpose::Proof(name.clone()));
-    if cluster.require(ELEVENTH).is_err() || earlier.iter().any(|it| it.is_open()) {
+    if earlier.iter().any(|it| it.is_open()) {
         return None;
     }
     let last = earlier.into_iter().max_by_key(|it| it.view.created).and_then(Job::reads);

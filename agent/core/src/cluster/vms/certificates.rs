@@ -8,7 +8,6 @@ use x509_parser::pem::parse_x509_pem;
 
 use super::changes::Cluster;
 use super::changes::edit::resting;
-use super::format::TWELFTH;
 use super::storage::Command;
 use super::{Vm, Volumes};
 use crate::cluster::records::Refusal;
@@ -76,7 +75,6 @@ pub fn requested(cluster: Cluster<'_>, vm: &Vm) -> Result<Vm, Refusal> {
         let reason = format!("{name} has no Secure Boot, so it needs no certificates");
         return Err(Refusal::Conflict(reason));
     }
-    cluster.require(TWELFTH)?;
     resting(cluster.records, name)?;
     let mut next = Vm { enrolls: true, volumes: Volumes::Wanted, ..vm.clone() };
     next.history.failures = 0;

@@ -1,7 +1,9 @@
 use super::*;
 use crate::cluster::backups::BackupId;
+use crate::cluster::backups::jobs::Purpose;
 use crate::cluster::backups::restore::Restore;
 use crate::cluster::vms::changes::tests::{World, vm};
+use crate::cluster::vms::format::THIRTEENTH;
 
 fn job(id: &str, work: Work) -> Job {
     Job::new(id.into(), "usb".to_owned().try_into().unwrap(), ("work".into(), work), ("alice", 7))
@@ -10,7 +12,7 @@ fn job(id: &str, work: Work) -> Job {
 #[test]
 fn cancelled_job_ends_at_once_unless_a_node_has_taken_it() {
     for is_taken in [false, true] {
-        let (mut world, job) = (World::new(EIGHTH), job("1", Work::Verify));
+        let (mut world, job) = (World::new(THIRTEENTH), job("1", Work::Verify));
         world.commit(&submit(world.cluster(), &job).unwrap());
         if is_taken {
             world.commit(&take(world.cluster(), &job).unwrap());
@@ -24,7 +26,7 @@ fn cancelled_job_ends_at_once_unless_a_node_has_taken_it() {
 
 #[test]
 fn job_without_a_target_fails() {
-    let mut world = World::new(EIGHTH);
+    let mut world = World::new(THIRTEENTH);
     world.commit(&Transaction::create(&job("1", Work::Verify)));
     world.commit(&schedule(world.cluster(), 9, String::new));
     let view = find(&world.records, "1").unwrap().view;
@@ -33,7 +35,7 @@ fn job_without_a_target_fails() {
 
 #[test]
 fn vm_is_restored_once_and_gets_its_record_with_the_end_of_the_job() {
-    let mut world = World::new(EIGHTH);
+    let mut world = World::new(THIRTEENTH);
     let plan = Restore { vm: Some(vm()), volumes: Vec::new(), parts: Vec::new() };
     let backup = BackupId { series: vm().id.to_string(), number: 1, created: 7, job: "0".into() };
     let first = job("1", Work::Restore(backup, plan.clone().into()));
@@ -53,7 +55,7 @@ fn vm_is_restored_once_and_gets_its_record_with_the_end_of_the_job() {
 
 #[test]
 fn swap_without_a_target_is_completed() {
-    let mut world = World::new(ELEVENTH);
+    let mut world = World::new(THIRTEENTH);
     let swap = serde_json::json!({"former": vm().id, "leaving": [], "arriving": []});
     let purpose = Purpose::Replacement(serde_json::from_value(swap).unwrap());
     let job = Job { purpose, ..job("1", Work::Verify) };

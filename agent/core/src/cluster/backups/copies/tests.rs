@@ -8,7 +8,7 @@ use crate::cluster::records::{Key, Transaction};
 use crate::cluster::vms::Vm;
 use crate::cluster::vms::changes::tests::{World, vm};
 use crate::cluster::vms::decision::tests::id;
-use crate::cluster::vms::format::TENTH;
+use crate::cluster::vms::format::THIRTEENTH;
 use crate::types::backups::{DAY, Keep};
 use crate::types::names::BackupName;
 use crate::types::vms::Disk;
@@ -24,8 +24,8 @@ fn series(number: usize) -> String {
 }
 
 /// Two coordinators with so many VMs, and the schedule `nightly` to the share `nas`.
-fn site(format: u16, vms: usize) -> World {
-    let mut world = World::new(format);
+fn site(vms: usize) -> World {
+    let mut world = World::new(THIRTEENTH);
     world.settings.nodes.get_mut(&id(2)).unwrap().coordinator = true;
     let nightly = json!({"to": "nas", "labels": {}, "every": DAY, "at": 0, "keep": Keep::DEFAULT});
     let backups = json!({"targets": {"nas": {"location": {"nfs": "nas:/b"}}}, "schedules": {"nightly": nightly}});
@@ -74,7 +74,7 @@ proptest! {
         vms in 0..8_usize,
         steps in prop::collection::vec((1..=2_u16, 0..LANES, 0..3_usize), 0..20),
     ) {
-        let mut world = site(ELEVENTH, vms);
+        let mut world = site(vms);
         let (mut job, mut done) = (begun(&world, NOW), Vec::new());
         for (node, lane, result) in steps {
             let Some(series) = claim(&world, &mut job, (id(node), lane)) else { continue };
@@ -92,11 +92,9 @@ proptest! {
 }
 
 #[test]
-fn others_help_only_without_a_rate_and_after_the_upgrade() {
-    for (format, rate, helps) in
-        [(ELEVENTH, None, true), (ELEVENTH, Some(1), false), (TENTH, None, false)]
-    {
-        let mut world = site(format, 1);
+fn others_help_only_without_a_rate() {
+    for (rate, helps) in [(None, true), (Some(1), false)] {
+        let mut world = site(1);
         world.settings.backups.targets.get_mut("nas").unwrap().rate = rate;
         assert_eq!(begun(&world, NOW).needs(world.cluster(), (id(2), 0)), helps);
     }
@@ -104,7 +102,7 @@ fn others_help_only_without_a_rate_and_after_the_upgrade() {
 
 #[test]
 fn a_postponed_vm_comes_last_and_not_after_a_cancellation() {
-    let world = site(ELEVENTH, 3);
+    let world = site(3);
     let mut job = begun(&world, NOW);
     let first = claim(&world, &mut job, (id(2), 0)).unwrap();
     job.release(&first, &Outcome::Postponed);
@@ -114,7 +112,7 @@ fn a_postponed_vm_comes_last_and_not_after_a_cancellation() {
 
 #[test]
 fn a_further_try_in_the_same_period_copies_only_the_failed_vm() {
-    let mut world = site(ELEVENTH, 3);
+    let mut world = site(3);
     let mut job = begun(&world, NOW);
     let first = claim(&world, &mut job, (id(1), 0)).unwrap();
     job.release(&first, &Outcome::Failed("it is full".into()));
@@ -127,7 +125,7 @@ fn a_further_try_in_the_same_period_copies_only_the_failed_vm() {
 
 #[test]
 fn a_schedule_takes_vms_with_its_labels_and_a_disk_but_none_of_a_test() {
-    let mut world = site(ELEVENTH, 2);
+    let mut world = site(2);
     world.commit(&Transaction::create(&vm()));
     let mut tested = world.records.vm_named("vm0").unwrap().value.clone();
     tested.spec.labels = serde_json::from_value(json!({"trilith-test": "0123abcd"})).unwrap();
@@ -140,7 +138,7 @@ fn a_schedule_takes_vms_with_its_labels_and_a_disk_but_none_of_a_test() {
     world.commit(&world.records.put(&tested));
     assert!(finish(&world, &mut begun(&world, NOW)).is_empty());
     assert_eq!(items::of(world.cluster(), &Work::Backup([tested.id.clone()].into())).len(), 1);
-    let mut empty = site(ELEVENTH, 0);
+    let mut empty = site(0);
     empty.commit(&Transaction::create(&tested));
     assert!(items::is_in_use(world.cluster()) && !items::is_in_use(empty.cluster()));
 }
@@ -154,7 +152,7 @@ fn a_vm_without_a_recent_good_backup_is_a_difference() {
         (Some(damaged), "vm1 has no good backup"),
         (None, "vm1 has no good backup"),
     ] {
-        let mut world = site(ELEVENTH, 2);
+        let mut world = site(2);
         let mut stored = Inventory::of(&world.settings.backups.targets["nas"], None);
         stored.follow(&[&[backup(0, NOW)], second.as_slice()].concat(), &[], |_| true, NOW);
         world.commit(&Key::inventory("nas").put(&stored, None));
@@ -166,7 +164,7 @@ fn a_vm_without_a_recent_good_backup_is_a_difference() {
 
 #[test]
 fn a_used_target_is_adopted_only_with_one_of_its_jobs() {
-    let (mut world, used) = (site(ELEVENTH, 1), [backup(0, NOW)]);
+    let (mut world, used) = (site(1), [backup(0, NOW)]);
     assert!(owner::may_adopt(&world.records, &[]) && !owner::may_adopt(&world.records, &used));
     world.commit(&Transaction::create(&begun(&world, NOW)));
     assert!(owner::may_adopt(&world.records, &used));
@@ -174,7 +172,7 @@ fn a_used_target_is_adopted_only_with_one_of_its_jobs() {
 
 #[test]
 fn proofs_take_the_vms_in_turn() {
-    let (mut world, newest) = (site(ELEVENTH, 2), [backup(0, NOW), backup(1, NOW)]);
+    let (mut world, newest) = (site(2), [backup(0, NOW), backup(1, NOW)]);
     for (night, expected) in (1..).zip([0, 1, 0]) {
         let mut job = begun(&world, night * DAY);
         assert_eq!(proof::choose(world.cluster(), &job, &newest), Some(&newest[expected]));
@@ -188,7 +186,7 @@ fn proofs_take_the_vms_in_turn() {
 
 #[test]
 fn a_node_with_another_cluster_file_does_not_help() {
-    let mut world = site(ELEVENTH, 1);
+    let mut world = site(1);
     let job = begun(&world, NOW);
     world.settings.backups.schedules.clear();
     assert!(!job.needs(world.cluster(), (id(2), 0)));
@@ -196,7 +194,7 @@ fn a_node_with_another_cluster_file_does_not_help() {
 
 #[test]
 fn the_leader_takes_the_item_of_a_silent_lane() {
-    let world = site(ELEVENTH, 2);
+    let world = site(2);
     let mut job = begun(&world, NOW);
     let [silent, working] = [0, 1].map(|lane| claim(&world, &mut job, (id(2), lane)).unwrap());
     let earlier = job.clone();

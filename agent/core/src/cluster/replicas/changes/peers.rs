@@ -7,7 +7,6 @@ use crate::cluster::replicas::promotion::NO_NETWORK;
 use crate::cluster::replicas::protocol::Greeting;
 use crate::cluster::vms::api::Fault;
 use crate::cluster::vms::changes::Cluster;
-use crate::cluster::vms::format::EIGHTH;
 use crate::types::names::ClusterName;
 use crate::types::vms::UPSTREAM;
 
@@ -48,7 +47,6 @@ pub fn put(records: &Snapshot, peer: &Peer) -> Transaction {
 
 /// The record that a new pairing changes.
 pub fn unpaired(cluster: Cluster<'_>, name: &str, replace: bool) -> Result<Peer, Refusal> {
-    cluster.require(EIGHTH)?;
     let name = ClusterName::try_from(name.to_owned())?;
     match find(cluster.records, name.as_str()) {
         Ok(old) if old.key.is_some() && !replace => Err(Refusal::conflict(format!(

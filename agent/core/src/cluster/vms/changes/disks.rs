@@ -11,7 +11,7 @@ use crate::cluster::vms::api::check;
 use crate::cluster::vms::disks::{self, Stage, Work};
 use crate::cluster::vms::snapshots::{self, Action, Snapshot};
 use crate::cluster::vms::volume::Volume;
-use crate::cluster::vms::{FORMAT, Vm, format};
+use crate::cluster::vms::{FORMAT, Vm};
 use crate::types::names::{TaskId, VolumeId, VolumeName};
 use crate::types::vms::volumes::POOL;
 use crate::types::vms::{Disk, Power, Spec, is_default};
@@ -78,7 +78,6 @@ pub fn requested(
     let records = cluster.records;
     let found = vm.spec.numbered_disks().find(|(number, _)| number + 1 == asked.disk);
     let (number, disk) = found.ok_or_else(|| Refusal::missing("disk", &asked.disk.to_string()))?;
-    cluster.require(format::TWELFTH)?;
     if let Some(reason) = obstacle(records, vm, all) {
         return Err(Refusal::Conflict(reason));
     }

@@ -8,7 +8,6 @@ use super::{Cluster, Draft, places};
 use crate::cluster::backups::changes::replace::permits;
 use crate::cluster::records::{Key, Refusal, Snapshot, Transaction, Versioned};
 use crate::cluster::vms::api::{ChangeVm, Fault, check};
-use crate::cluster::vms::format::THIRD;
 use crate::cluster::vms::placement::overhead::growth;
 use crate::cluster::vms::{Vm, Volumes, format, moves, placement, snapshots, stops};
 use crate::types::names::{NodeId, VmId, VmName, size};
@@ -226,9 +225,6 @@ fn check_running(cluster: Cluster<'_>, vm: &Vm, spec: &Spec) -> Result<(), Refus
         let reason =
             format!("{name} must be off to get {part}: stop it with `trilith vm stop {name}`");
         return Err(Refusal::conflict(reason));
-    }
-    if vm.spec.cpus != spec.cpus || vm.spec.networks().ne(spec.networks()) {
-        cluster.require(THIRD)?;
     }
     stays(vm)?;
     let room =
