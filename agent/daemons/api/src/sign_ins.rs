@@ -12,7 +12,6 @@ use trilith_core::cluster::access::people::api::{SignInView, SignedIn};
 use trilith_core::cluster::access::sign_ins::{self, Holder, LIFETIME, SignIn};
 use trilith_core::cluster::history::Entry;
 use trilith_core::cluster::records::Transaction;
-use trilith_core::cluster::vms::format::THIRTEENTH;
 
 use crate::access::refuse;
 use crate::api::{Shared, now, random};
@@ -44,7 +43,6 @@ pub(crate) async fn store(
     let (new, text) = SignIn::new(holder, &random()?, now());
     let SignInView { name, role, expires, .. } = retry(|| async {
         let records = api.records()?;
-        api.cluster(&records).require(THIRTEENTH)?;
         let changes = proof(&records)?.and(sign_ins::create(&records, &new));
         let view = new
             .view(&records, now())

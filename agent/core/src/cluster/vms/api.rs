@@ -28,12 +28,6 @@ pub mod view; // the state of a VM, from its record and the reports of the nodes
 pub const CONSOLE: &str = "trilith-console";
 /// The protocol of the HTTP upgrade to a screen: VNC (RFC 6143) without a password.
 pub const SCREEN: &str = "trilith-screen";
-/// The word in [`About::can`] for a cluster whose nodes all know the trash.
-pub const TRASH: &str = "trash";
-/// The word in [`About::can`] for a cluster whose nodes all accept a time for a shutdown.
-pub const TIMEOUTS: &str = "timeouts";
-/// The word in [`About::can`] for a cluster whose nodes all copy running VMs and snapshots, and take ECDSA keys.
-pub const COPIES: &str = "copies";
 /// The media type of an error (RFC 9457).
 pub const PROBLEM: &str = "application/problem+json";
 

@@ -49,9 +49,7 @@ pub const EIGHTH: u16 = 8;
 /// The format that adds the time for a shutdown, among others.
 pub const NINTH: u16 = 9;
 /// The format that adds the restart in an upgrade.
-pub const TENTH: u16 = 10;
-/// The format of the nodes that share the jobs of backups.
-pub const ELEVENTH: u16 = 11;
+const TENTH: u16 = 10;
 /// The format that adds the choice of hardware, and operations with single disks.
 pub const TWELFTH: u16 = 12;
 /// The format of the nodes that know people and their sign-ins.

@@ -19,7 +19,6 @@ use trilith_core::cluster::shutdown::flaws;
 use trilith_core::cluster::shutdown::ups::Reading;
 use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::api::VmView;
-use trilith_core::cluster::vms::format::NINTH;
 use trilith_core::cluster::vms::storage::Command;
 use trilith_core::types::names::ImageName;
 use trilith_core::types::vms::volumes;
@@ -177,20 +176,14 @@ fn unfinished(records: &Records, listed: &Listed) -> Vec<Difference> {
 
 fn backups(api: &Api, records: &Records) -> Vec<Difference> {
     let settings = &api.settings.backups;
-    // A coordinator with an earlier release lists no targets.
-    let is_listed = api.cluster(records).require(NINTH).is_ok();
     let present = items::present(api.cluster(records));
     let targets = settings.targets.iter().flat_map(|(name, target)| {
         if owner::is_foreign(records, name) && !target.is_read_only() {
             return vec![owner::difference(name)];
         }
-        match records.inventories.get(name.as_str()).map(|it| &it.value) {
-            None if !is_listed => Vec::new(),
-            // The VMs in the backups of another cluster have no records here.
-            stored => {
-                inventory::compare(name, stored, |it| target.from.is_some() || present.contains(it))
-            }
-        }
+        let stored = records.inventories.get(name.as_str()).map(|it| &it.value);
+        // The VMs in the backups of another cluster have no records here.
+        inventory::compare(name, stored, |it| target.from.is_some() || present.contains(it))
     });
     let jobs: Vec<_> = records.jobs.values().map(|it| &it.value).collect();
     let (cluster, mut active) = (api.cluster(records), settings.clone());

@@ -2,18 +2,25 @@
 
 use axum::Json;
 use axum::extract::State;
-use trilith_core::cluster::vms::api::{About, COPIES, TIMEOUTS, TRASH};
-use trilith_core::cluster::vms::format::{NINTH, SECOND, THIRD, TWELFTH};
+use trilith_core::cluster::vms::api::About;
 
 use crate::api::Shared;
 use crate::failure::Failure;
 
 /// What every node can do.
-const EVERYWHERE: [&str; 7] =
-    ["vms", "images", "consoles", "screens", "events", "tasks", "templates"];
-/// The features that need a format of records on all nodes.
-const NEWER: [(&str, u16); 4] =
-    [(TRASH, SECOND), ("volumes", THIRD), (TIMEOUTS, NINTH), (COPIES, TWELFTH)];
+const EVERYWHERE: [&str; 11] = [
+    "vms",
+    "images",
+    "consoles",
+    "screens",
+    "events",
+    "tasks",
+    "templates",
+    "trash",
+    "volumes",
+    "timeouts",
+    "copies",
+];
 /// What only coordinators can do.
 const CHANGES: &str = "changes";
 
@@ -25,12 +32,7 @@ const CHANGES: &str = "changes";
 pub(crate) async fn get(State(api): State<Shared>) -> Result<Json<About>, Failure> {
     let own = api.settings.nodes.get(&api.settings.node);
     let own = own.ok_or_else(|| Failure::internal("the settings do not contain this node"))?;
-    // Without records, a client must not conclude that VMs can only be deleted for good.
-    let is_known =
-        |format| api.records().map_or(true, |it| api.cluster(&it).require(format).is_ok());
-    let newer = NEWER.into_iter().filter_map(|(word, format)| is_known(format).then_some(word));
-    let can = EVERYWHERE.into_iter().chain(newer);
-    let can = can.chain(own.coordinator.then_some(CHANGES));
+    let can = EVERYWHERE.into_iter().chain(own.coordinator.then_some(CHANGES));
     Ok(Json(About {
         cluster: api.settings.cluster.clone(),
         node: own.name.clone(),

@@ -11,7 +11,6 @@ use trilith_core::cluster::shutdown::site::{self, Progress};
 use trilith_core::cluster::vms::api::Problem;
 use trilith_core::cluster::vms::changes::availability::{self as rules, view};
 use trilith_core::cluster::vms::changes::places::keepers;
-use trilith_core::cluster::vms::format::TENTH;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
@@ -141,13 +140,12 @@ pub(crate) async fn end_hold(call: Call) -> Result<StatusCode, Failure> {
     put, path = "/v1/cluster/shutdown", tag = "nodes", operation_id = "shut_down_cluster",
     responses(
         (status = 200, description = "The shutdown has begun.", body = Progress),
-        (status = 409, description = "The nodes are going off already, or one runs an older release.", body = Problem, content_type = "application/problem+json"),
+        (status = 409, description = "The nodes are going off already.", body = Problem, content_type = "application/problem+json"),
     )
 )]
 pub(crate) async fn shut_down(call: Call) -> Result<Json<Progress>, Failure> {
     let (api, creator) = (&call.api, call.client.name());
     let before = api.records()?;
-    api.cluster(&before).require(TENTH)?;
     // The nodes may go off before this one has read the new record.
     let after = before.after(&site::request(&before, creator, now())?);
     let progress = after.and_then(|it| Progress::of(&it, api.cluster(&before).names));

@@ -161,6 +161,8 @@ async fn strangers_see_only_the_cluster() {
         "templates",
         "trash",
         "volumes",
+        "timeouts",
+        "copies",
         "changes"
     ]);
     assert_eq!(

@@ -10,7 +10,6 @@ use trilith_core::cluster::access::people::api::{
     ChangeUser, InviteUser, ResetUser, UserList, UserView,
 };
 use trilith_core::cluster::access::people::{self, Invitation, User};
-use trilith_core::cluster::vms::format::THIRTEENTH;
 use trilith_core::config::secrets::Secret;
 
 use super::credentials::sealer;
@@ -127,8 +126,7 @@ pub(super) async fn delete(
 
 /// A new invitation, and its link unless it is only planned.
 fn invitation(call: &Call, lifetime: u64) -> Result<(Invitation, Option<Secret>), Failure> {
-    let (api, records) = (&call.api, call.records()?);
-    api.cluster(&records).require(THIRTEENTH)?;
+    let api = &call.api;
     sealer(api)?;
     let (invitation, secret) = Invitation::new(&random()?, lifetime, now())?;
     // Browsers do not send the fragment, so it appears in no log.

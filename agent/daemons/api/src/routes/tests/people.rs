@@ -218,9 +218,3 @@ async fn cookie_for_a_token_ends_at_the_sign_out_and_with_the_token() {
     site.owner("DELETE /v1/tokens/ci", Value::Null).await;
     assert!(site.role(&other).await.is_null());
 }
-
-#[tokio::test]
-async fn nobody_is_invited_while_a_node_has_an_older_release() {
-    let (site, body) = (Site::with(Handle::fixed(records())), json!({"name": "a", "role": "user"}));
-    assert_eq!(site.owner("POST /v1/users", body).await.0, 409);
-}

@@ -57,17 +57,10 @@ async fn a_volume_is_used_by_one_vm_and_only_while_it_is_ready() {
 }
 
 #[tokio::test]
-async fn volumes_wait_until_all_nodes_know_them_and_the_trash_of_vms_does_not() {
-    let older = || {
-        let mut records = with_volumes();
-        report(&mut records, 2).format = 2;
-        records
-    };
-    let body = json!({"name": "data", "size": 512});
-    for line in ["POST /v1/volumes?plan=true", "PUT /v1/vms/web02/volumes/free?plan=true"] {
-        let (_, _, problem) = call(older(), line, ANY, &body).await;
-        assert!(problem["detail"].as_str().unwrap().contains("newer release on hv2"), "{problem}");
-    }
-    let can = call(older(), "GET /v1", ANY, &body).await.2["can"].to_string();
-    assert!(can.contains("trash") && !can.contains("volumes"), "{can}");
+async fn a_volume_is_attached_only_when_all_nodes_know_its_format() {
+    let mut records = with_volumes();
+    report(&mut records, 2).format = 2;
+    let line = "PUT /v1/vms/web02/volumes/free?plan=true";
+    let (_, _, problem) = call(records, line, ANY, &json!(null)).await;
+    assert!(problem["detail"].as_str().unwrap().contains("newer release on hv2"), "{problem}");
 }

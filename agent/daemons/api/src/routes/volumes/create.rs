@@ -9,7 +9,6 @@ use axum::response::{IntoResponse as _, Response};
 use trilith_core::cluster::vms::api::check::SECTOR;
 use trilith_core::cluster::vms::api::{Fault, Problem};
 use trilith_core::cluster::vms::changes::volumes::{self as rules, is_free};
-use trilith_core::cluster::vms::format::{THIRD, THIRTEENTH};
 use trilith_core::cluster::vms::storage::Command;
 use trilith_core::cluster::vms::volume::{CreateVolume, Volume, VolumeState, VolumeView};
 use trilith_core::cluster::vms::{FORMAT, PURGED};
@@ -49,9 +48,6 @@ type Created = Result<(StatusCode, Json<VolumeView>), Failure>;
 pub(crate) async fn create(call: Call, Strict(request): Strict<CreateVolume>) -> Created {
     let records = call.records()?;
     let (origin, size) = rules::source(&records, &request)?;
-    if request.file.is_some() {
-        call.api.cluster(&records).require(THIRTEENTH)?;
-    }
     let pool = request.pool.or_else(|| Some(origin?.pool.clone()));
     let new = Volume { size, file: request.file, ..begin(&call, request.name, pool).await? };
     let (volume, pool) = (volumes::separate(&new.id), new.data_pool());
@@ -151,7 +147,6 @@ async fn extend([_, volume]: [String; 2], size: u64) -> Result<u64, Failure> {
 /// Checks the name and the pool of a new volume, and returns its first record.
 async fn begin(call: &Call, name: VolumeName, pool: Option<String>) -> Result<Volume, Failure> {
     let (records, pool) = (call.records()?, pool.unwrap_or_else(|| POOL.to_owned()));
-    call.api.cluster(&records).require(THIRD)?;
     is_free(&records, &name)?;
     if pool != POOL
         && let Some(reason) = pools::read(&records).await?.lacks(&pool)

@@ -8,7 +8,7 @@ use crate::cluster::backups::{Header, SavedVm};
 use crate::cluster::records::{Key, Refusal, Transaction};
 use crate::cluster::vms::changes::{edit, revision, trash};
 use crate::cluster::vms::decision::tests::id;
-use crate::cluster::vms::format::{ELEVENTH, TWELFTH};
+use crate::cluster::vms::format::TWELFTH;
 use crate::cluster::vms::snapshots::{Action, Snapshot, begun};
 use crate::cluster::vms::storage::{self, Command};
 use crate::cluster::vms::{Start, Vm, Volumes, decision};
@@ -47,7 +47,7 @@ fn described(vm: Vm, fields: &str) -> Result<Vm, Refusal> {
 fn only_new_vms_in_an_upgraded_cluster_get_the_newest_revision() {
     let plain = spec("");
     for (format, origin, expected) in
-        [(ELEVENTH, None, 0), (TWELFTH, None, 2), (TWELFTH, Some(&plain), 0)]
+        [(TWELFTH - 1, None, 0), (TWELFTH, None, 2), (TWELFTH, Some(&plain), 0)]
     {
         let new = revision::of_new(World::new(format).cluster(), &plain, origin);
         assert_eq!(new.hardware.revision, expected);
@@ -110,7 +110,7 @@ fn each_new_setting_waits_for_all_nodes() {
         "disks: [{size: 512, number: 3, copy: 1}]",
         "nics: [{network: upstream, model: e1000e, down: true}]",
     ] {
-        assert!(World::new(ELEVENTH).accept(off(new)).is_err(), "{new}");
+        assert!(World::new(TWELFTH - 1).accept(off(new)).is_err(), "{new}");
     }
     let back = described(off("protect: true, hardware: {revision: 2}"), "hardware: {revision: 1}")
         .unwrap();
@@ -190,12 +190,12 @@ fn a_vm_is_not_deleted_before_the_snapshot_for_its_clone_exists() {
 
 #[test]
 fn older_releases_find_no_vm_in_a_backup_whose_settings_they_would_drop() {
-    for format in [ELEVENTH, TWELFTH] {
+    for format in [TWELFTH - 1, TWELFTH] {
         let saved =
             SavedVm { record: Vm { format, ..vm() }, ports: Vec::new(), volumes: Vec::new() };
         let header: Header =
             from_value(json!({"series": "a", "created": 7, "job": "b", "vm": saved})).unwrap();
-        assert_eq!(json!(header).get("vm").is_some(), format == ELEVENTH);
+        assert_eq!(json!(header).get("vm").is_some(), format < TWELFTH);
         assert_eq!(from_value::<Header>(json!(header)).unwrap(), header);
     }
 }
