@@ -1,12 +1,11 @@
-//! Golden plans: plans/apply/CASE has the edits that make two cluster files of the lab's, and the plan that follows.
-//! The nodes in silent.txt do not answer.
+//! Golden plans: each case in `plans/apply` has the edits that make two cluster files of the lab's, and the plan that
+//! follows. The nodes in the section `silent.txt` do not answer.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use super::*;
 use crate::config::cluster_file::{Config, load_bundled};
-use crate::golden;
 use crate::types::status::{Details, ServiceRole, SubjectStatus};
 
 const LAB: &str = include_str!("../../../../../tests/clusters/valid/lab.yaml");
@@ -70,8 +69,12 @@ fn plan(before: &Config, after: &Config, silent: &str) -> String {
 
 #[test]
 fn golden_plans() {
-    golden::check_cases("apply", 18, "plan.txt", |read| {
-        plan(&edited(&read("before.txt")), &edited(&read("after.txt")), &read("silent.txt"))
+    trilith_golden::check_cases("apply", 18, "plan.txt", |case| {
+        plan(
+            &edited(case.section("before.txt")),
+            &edited(case.section("after.txt")),
+            case.optional("silent.txt").unwrap_or_default(),
+        )
     });
 }
 

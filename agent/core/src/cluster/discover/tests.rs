@@ -1,4 +1,4 @@
-//! Golden proposals: plans/discover/CASE has the servers, and a cluster file if it is not that of
+//! Golden proposals: each case in `plans/discover` has the servers, and a cluster file if it is not that of
 //! `trilith cluster init`.
 
 use std::fmt::Write as _;
@@ -9,7 +9,6 @@ use crate::config::cluster_file::{self, Severity, load};
 use crate::config::operators::who;
 use crate::config::secrets::certificate::Certificate;
 use crate::config::secrets::sample::Authority;
-use crate::golden;
 
 const TEMPLATE: &str = include_str!("../../../../../image/src/cluster/init/cluster.yaml");
 const KEY: &str =
@@ -23,9 +22,13 @@ fn found(servers: &str) -> Vec<Found> {
     serde_yaml::from_str(servers).unwrap()
 }
 
+fn three_equal_servers() -> Vec<Found> {
+    found(&trilith_golden::section("discover/three_equal_servers", "servers.yaml"))
+}
+
 /// The table of the servers, the changed parts of the cluster file, and its errors.
-fn answer(servers: &str, file: &str) -> String {
-    let file = if file.is_empty() { template() } else { file.to_owned() };
+fn answer(servers: &str, file: Option<&str>) -> String {
+    let file = file.map_or_else(template, str::to_owned);
     let found = found(servers);
     let Proposal { text, names, added } = propose(&file, &load(&file).unwrap(), &found).unwrap();
     let mut answer = format!("{}\n\n{added} new\n", table(&found, &names).join("\n"));
@@ -47,14 +50,14 @@ fn answer(servers: &str, file: &str) -> String {
 
 #[test]
 fn golden_proposals() {
-    golden::check_cases("discover", 4, "answer.txt", |read| {
-        answer(&read("servers.yaml"), &read("cluster.yaml"))
+    trilith_golden::check_cases("discover", 4, "answer.txt", |case| {
+        answer(case.section("servers.yaml"), case.optional("cluster.yaml"))
     });
 }
 
 #[test]
 fn the_server_with_the_least_memory_becomes_the_witness() {
-    let mut found = found(include_str!("../../../plans/discover/three_equal_servers/servers.yaml"));
+    let mut found = three_equal_servers();
     found[0].server.memory = 2 << 30;
     let before = template().replace("name: hv3", "name: witness\n    witness: true");
     let after = propose(&before, &load(&before).unwrap(), &found).unwrap();
@@ -71,8 +74,7 @@ fn two_new_servers_keep_four_copies_only_with_two_equal_disks_each() {
         .replace("min_size: 400GB}\n", "min_size: 400GB}\n      count: 2\n")
         + copies::FOUR;
     let size = |change: fn(&mut Vec<Disk>)| {
-        let mut found =
-            found(include_str!("../../../plans/discover/three_equal_servers/servers.yaml"));
+        let mut found = three_equal_servers();
         change(&mut found[1].server.disks);
         let after = propose(&before, &load(&before).unwrap(), &found).unwrap();
         load(&after.text).unwrap().settings.ceph.pool.size
@@ -84,8 +86,8 @@ fn two_new_servers_keep_four_copies_only_with_two_equal_disks_each() {
 
 #[test]
 fn the_rest_of_the_cluster_file_stays() {
-    let servers = include_str!("../../../plans/discover/three_equal_servers/servers.yaml");
-    let (before, found) = (template(), found(servers));
+    let before = template();
+    let found = three_equal_servers();
     let after = propose(&before, &load(&before).unwrap(), &found).unwrap().text;
     let [old, new] = [&before, &after].map(|text| Section::find(text, "nodes").unwrap());
     assert_eq!(old.after, new.after);

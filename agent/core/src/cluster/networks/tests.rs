@@ -9,7 +9,6 @@ use super::sample::{CLUSTER, Sample, name};
 use super::*;
 use crate::cluster::records::{Kind, Snapshot};
 use crate::config::{cluster_file, operators};
-use crate::golden;
 use crate::types::networks::rules::Rule;
 use crate::types::networks::{Records, Site};
 
@@ -315,8 +314,8 @@ fn golden_ways() {
         nodes: &nodes,
         upstream: &upstream,
     };
-    golden::check_cases("network_ways", 1, "ways.txt", |read| {
-        read("questions.txt").lines().fold(String::new(), |mut text, line| {
+    trilith_golden::check_cases("network_ways", 1, "ways.txt", |case| {
+        case.section("questions.txt").lines().fold(String::new(), |mut text, line| {
             let words: Vec<&str> = line.split(' ').collect();
             let way = explain(world, words[0], words[1], words[2].try_into().unwrap()).unwrap();
             let end = way.dropped.map_or_else(

@@ -1,7 +1,6 @@
 use super::*;
 use crate::cluster::fencing::Hold;
 use crate::cluster::rollout::{Health, Hours, Member, Silence};
-use crate::golden;
 use crate::types::problem::Problem;
 use crate::types::status::hosting::Hosting;
 use crate::types::status::update;
@@ -241,10 +240,9 @@ pub(super) fn read_view(text: &str) -> View {
 /// `view.yaml` is the rollout, if there is one.
 #[test]
 fn golden_overviews() {
-    golden::check_cases("overview", 14, "screen.txt", |read| {
-        let case: Case = serde_yaml::from_str(&read("cluster.yaml")).unwrap();
-        let rollout = read("view.yaml");
-        let view = if rollout.is_empty() { case.view() } else { Some(read_view(&rollout)) };
+    trilith_golden::check_cases("overview", 14, "screen.txt", |file| {
+        let case: Case = serde_yaml::from_str(file.section("cluster.yaml")).unwrap();
+        let view = file.optional("view.yaml").map(read_view).or_else(|| case.view());
         let overview = overview(&case.answers(view));
         let json = serde_json::to_string(&overview).unwrap();
         assert_eq!(serde_json::from_str::<Overview>(&json).unwrap(), overview);
@@ -337,8 +335,8 @@ fn overview_depends_on_no_text_for_people() {
 #[test]
 fn node_that_restarts_for_its_upgrade_is_no_problem() {
     let case: Case = serde_yaml::from_str("{nodes: 5, silent: {4: gone}}").unwrap();
-    let view = include_str!("../../../plans/rollout/it_restarts/view.yaml");
-    let overview = overview(&case.answers(Some(read_view(view))));
+    let view = trilith_golden::section("rollout/it_restarts", "view.yaml");
+    let overview = overview(&case.answers(Some(read_view(&view))));
     assert_eq!(overview.nodes[3].state, NodeState::Restarting);
     assert!(overview.attention.is_empty(), "{:?}", overview.attention);
 }

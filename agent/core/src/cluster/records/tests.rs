@@ -8,7 +8,9 @@ use crate::cluster::vms::decision::tests::id;
 mod stored; // paths, bytes and fields
 
 /// The path and the content of an entry of each kind.
-const ENTRIES: &str = include_str!("../../../plans/records/kinds/all/entries.txt");
+fn sample_entries() -> String {
+    trilith_golden::section("records/kinds/all", "entries.txt")
+}
 
 fn entry(text: &str) -> Entry {
     Entry { data: text.as_bytes().into(), version: 3, created: 16, changed: 20 }
@@ -16,7 +18,7 @@ fn entry(text: &str) -> Entry {
 
 fn samples() -> Snapshot {
     let mut snapshot = Snapshot::default();
-    for line in ENTRIES.lines() {
+    for line in sample_entries().lines() {
         let (path, text) = line.split_once(' ').unwrap_or((line, ""));
         snapshot.apply(path, Some(entry(text))).unwrap();
     }

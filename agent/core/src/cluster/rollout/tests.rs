@@ -2,7 +2,6 @@ use std::fmt::Write as _;
 
 use super::command::{Command, Operator, command};
 use super::*;
-use crate::golden;
 
 mod rollouts; // rollouts with random disturbances
 mod world; // a simulated cluster
@@ -11,18 +10,20 @@ mod world; // a simulated cluster
 /// against each restart.
 #[test]
 fn golden_answers() {
-    golden::check_cases("rollout", 30, "answers.txt", |read| match read_view(&read("view.yaml")) {
-        Ok(view) => answers(&view),
-        Err(error) => format!("{error}\n"),
+    trilith_golden::check_cases("rollout", 30, "answers.txt", |case| {
+        match read_view(case.section("view.yaml")) {
+            Ok(view) => answers(&view),
+            Err(error) => format!("{error}\n"),
+        }
     });
 }
 
 /// `plans/placement`: from the VMs on each node, the target node of each VM, or the reason why it cannot move.
 #[test]
 fn golden_places() {
-    golden::check_cases("placement", 13, "answers.txt", |read| {
-        let view: View = match serde_yaml::from_str(&read("view.yaml")) {
-            Ok(case) => case,
+    trilith_golden::check_cases("placement", 13, "answers.txt", |case| {
+        let view: View = match serde_yaml::from_str(case.section("view.yaml")) {
+            Ok(view) => view,
             Err(error) => return format!("{error}\n"),
         };
         let health = view.with_all_vms(&Records::default()).health;
@@ -92,14 +93,14 @@ fn node_that_cannot_read_its_own_state_releases_the_lock() {
 }
 
 fn view(case: &str) -> View {
-    let text = match case {
-        "going" => include_str!("../../../plans/rollout/first_hypervisor_begins/view.yaml"),
-        "failed" => include_str!("../../../plans/rollout/failed_on_one/view.yaml"),
-        "paused" => include_str!("../../../plans/rollout/paused/view.yaml"),
-        "restarting" => include_str!("../../../plans/rollout/it_restarts/view.yaml"),
-        _ => include_str!("../../../plans/rollout/all_over/view.yaml"),
+    let name = match case {
+        "going" => "first_hypervisor_begins",
+        "failed" => "failed_on_one",
+        "paused" => "paused",
+        "restarting" => "it_restarts",
+        _ => "all_over",
     };
-    read_view(text).unwrap()
+    read_view(&trilith_golden::section(&format!("rollout/{name}"), "view.yaml")).unwrap()
 }
 
 fn say(view: &View, said: &Command) -> Result<Request, String> {

@@ -13,9 +13,9 @@ use crate::types::status::{Faults, ServiceRole, State};
 
 #[test]
 fn golden_verdicts() {
-    crate::golden::check_cases("health_check", 20, "verdict.txt", |read| {
-        let before: Result<Before, _> = serde_yaml::from_str(&read("before.yaml"));
-        let now: Result<Now, _> = serde_yaml::from_str(&read("now.yaml"));
+    trilith_golden::check_cases("health_check", 20, "verdict.txt", |case| {
+        let before: Result<Before, _> = serde_yaml::from_str(case.section("before.yaml"));
+        let now: Result<Now, _> = serde_yaml::from_str(case.section("now.yaml"));
         match (before, now) {
             (Ok(before), Ok(now)) => {
                 is_proven_by_itself(&now);
@@ -36,8 +36,8 @@ fn golden_verdicts() {
 
 #[test]
 fn the_verdict_of_a_coordinator_without_its_thousand_sessions_is_short() {
-    let now = include_str!("../../../plans/health_check/session_not_established/now.yaml");
-    let mut now: Now = serde_yaml::from_str(now).unwrap();
+    let now = trilith_golden::section("health_check/session_not_established", "now.yaml");
+    let mut now: Now = serde_yaml::from_str(&now).unwrap();
     let status = now.status.as_mut().unwrap();
     let mut parts = Parts::of(status, &now.links);
     parts.bgp = (0..1000).map(|number| format!("hv{number}")).collect();
@@ -51,8 +51,8 @@ fn the_verdict_of_a_coordinator_without_its_thousand_sessions_is_short() {
 
 /// A healthy node, except for its services.
 fn with_services(state: State, faults: Option<Faults>) -> Now {
-    let now = include_str!("../../../plans/health_check/all_back/now.yaml");
-    let mut now: Now = serde_yaml::from_str(now).unwrap();
+    let now = trilith_golden::section("health_check/all_back", "now.yaml");
+    let mut now: Now = serde_yaml::from_str(&now).unwrap();
     let services = now.status.as_mut().unwrap().subjects.get_mut("services").unwrap();
     (services.state, services.last_faults) = (state, faults);
     now

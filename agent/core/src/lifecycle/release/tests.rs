@@ -1,7 +1,6 @@
 use std::fmt::Write as _;
 
 use super::*;
-use crate::golden;
 use crate::lifecycle::versions::Setup;
 
 /// The lines of a package list that give data formats.
@@ -18,9 +17,9 @@ zookeeper 3.9.3-1+deb13u1 all
 /// Golden cases in `plans/release`: a running release, the next one, and the upgrade checks between them.
 #[test]
 fn golden_verdicts() {
-    golden::check_cases("release", 8, "verdict.txt", |read| {
-        let (running, next) = (read("running.yaml"), read("next.yaml"));
-        match (Manifest::parse(&running), Manifest::parse(&next)) {
+    trilith_golden::check_cases("release", 8, "verdict.txt", |case| {
+        let (running, next) = (case.section("running.yaml"), case.section("next.yaml"));
+        match (Manifest::parse(running), Manifest::parse(next)) {
             (Ok(running), Ok(next)) => verdict(&running, &next),
             (running, next) => {
                 let words = [running.err(), next.err()].map(|it| it.map(|it| format!("{it}\n")));
@@ -57,7 +56,7 @@ fn verdict(running: &Manifest, next: &Manifest) -> String {
 /// Only chunks reuse the data that is in the slot already: if most of it is there, they are smaller than a delta.
 #[test]
 fn chunks_come_first_when_most_data_is_in_place() {
-    let next = Manifest::parse(include_str!("../../../plans/release/a_security_round/next.yaml"));
+    let next = Manifest::parse(&trilith_golden::section("release/a_security_round", "next.yaml"));
     let root = next.unwrap().root;
     let have = [root.deltas[0].base.root_hash.clone()];
     let first = |lacks| cheapest(&root, &have, lacks)[0];
@@ -68,8 +67,8 @@ fn chunks_come_first_when_most_data_is_in_place() {
 
 #[test]
 fn a_manifest_is_written_as_it_is_read() {
-    let text = include_str!("../../../plans/release/a_security_round/next.yaml");
-    let manifest = Manifest::parse(text).unwrap();
+    let text = trilith_golden::section("release/a_security_round", "next.yaml");
+    let manifest = Manifest::parse(&text).unwrap();
     let written = serde_yaml::to_string(&manifest).unwrap();
     assert_eq!(Manifest::parse(&written).unwrap(), manifest);
 }
@@ -114,7 +113,7 @@ fn a_package_list_without_a_required_package_is_refused() {
 #[test]
 fn the_versions_in_use_decide_which_release_may_come_next() {
     let sample =
-        Manifest::parse(include_str!("../../../plans/release/a_security_round/next.yaml")).unwrap();
+        Manifest::parse(&trilith_golden::section("release/a_security_round", "next.yaml")).unwrap();
     let of = |packages: &str| Manifest { formats: formats(packages).unwrap(), ..sample.clone() };
     let newer = PACKAGES
         .replace("18.2.7", "20.2.4")

@@ -101,9 +101,9 @@ mod tests {
 
     #[test]
     fn the_sources_are_read_from_the_rendered_file() {
-        let first = include_str!("../../../plans/render/eight-node1/etc/chrony/chrony.conf");
-        let last = include_str!("../../../plans/render/eight-node8/etc/chrony/chrony.conf");
-        let [first, last] = [first, last].map(Sources::of);
+        let first = trilith_golden::section("render/eight-node1", "etc/chrony/chrony.conf");
+        let last = trilith_golden::section("render/eight-node8", "etc/chrony/chrony.conf");
+        let [first, last] = [first, last].map(|text| Sources::of(&text));
         assert_eq!(first.servers, ["ntp1.example.net", "ntp2.example.net"]);
         assert_eq!(first.coordinators, last.coordinators[1..]);
         assert!(first.coordinates && !last.coordinates);

@@ -114,7 +114,7 @@ fn golden_trees() {
                 .collect();
             tree.insert("files.txt".into(), files(&desired));
             tree.insert("units.yaml".into(), units(&desired));
-            crate::golden::check_tree(&format!("{name}-node{id}"), &tree);
+            trilith_golden::check_tree(&format!("render/{name}-node{id}"), &tree);
         }
     }
 }

@@ -9,7 +9,6 @@ use super::router::owner;
 use super::*;
 use crate::cluster::networks::sample::{CLUSTER, Sample};
 use crate::config::cluster_file;
-use crate::golden;
 use crate::node::network::NicSelector;
 use crate::node::render::networks::Settings;
 
@@ -93,8 +92,8 @@ impl Node {
 /// `plans/vm_networks`: the steps and the rules of a node of the sample, by its ID.
 #[test]
 fn golden_nodes() {
-    golden::check_cases("vm_networks", 2, "plan.txt", |read| {
-        let (sample, id) = (Sample::full(), read("node.txt").trim().parse().unwrap());
+    trilith_golden::check_cases("vm_networks", 2, "plan.txt", |case| {
+        let (sample, id) = (Sample::full(), case.section("node.txt").trim().parse().unwrap());
         let mut node = Node::new(&sample, id);
         for vm in sample.vms.iter().filter(|vm| u16::from(vm.place.node) == id) {
             node.add(&names::port(sample.mac(vm.name.as_str())), Kind::Other);

@@ -285,7 +285,6 @@ mod tests {
     use serde::Deserialize;
 
     use super::*;
-    use crate::golden;
     use crate::types::status::hosting::Vm;
 
     fn id() -> VmId {
@@ -305,9 +304,9 @@ mod tests {
             desired: Desired,
             order: Order,
         }
-        golden::check_cases("vm_definitions", 5, "domain.xml", |read| {
+        trilith_golden::check_cases("vm_definitions", 5, "domain.xml", |file| {
             let Case { kvm, hidden, desired, order } =
-                match serde_yaml::from_str(&read("case.yaml")) {
+                match serde_yaml::from_str(file.section("case.yaml")) {
                     Ok(case) => case,
                     Err(error) => return format!("{error}\n"),
                 };

@@ -1,14 +1,13 @@
 use std::fmt::Write as _;
 
 use super::*;
-use crate::golden;
 use crate::types::names::size;
 
 /// `plans/vms`: libvirt's description of a VM, and the result. `/mnt/nfs` has the same content on all nodes.
 #[test]
 fn golden_vms() {
-    golden::check_cases("vms", 8, "answer.txt", |read| {
-        match Vm::read(&read("domain.xml"), |path| path.starts_with("/mnt/nfs/")) {
+    trilith_golden::check_cases("vms", 8, "answer.txt", |case| {
+        match Vm::read(case.section("domain.xml"), |path| path.starts_with("/mnt/nfs/")) {
             Ok(machine) => words(&machine),
             Err(error) => format!("{error}\n"),
         }

@@ -31,10 +31,10 @@ pub(crate) fn reworded(status: &NodeStatus) -> NodeStatus {
 /// `plans/status`: statuses that commit 511b983 wrote, with the values that are read from their texts.
 #[test]
 fn golden_statuses_of_a_release_without_values() {
-    crate::golden::check_cases("status", 8, "values.json", |read| {
-        let text = read("status.json");
-        let json: Value = serde_json::from_str(&text).unwrap();
-        let status: NodeStatus = serde_json::from_str(&text).unwrap();
+    trilith_golden::check_cases("status", 8, "values.json", |case| {
+        let text = case.section("status.json");
+        let json: Value = serde_json::from_str(text).unwrap();
+        let status: NodeStatus = serde_json::from_str(text).unwrap();
         let mut anew = status.clone();
         for SubjectStatus { details, .. } in anew.subjects.values_mut() {
             let Some(values) = details.values.clone() else { continue };

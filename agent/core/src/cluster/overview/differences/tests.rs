@@ -237,9 +237,9 @@ fn a_move_that_converges_for_hours_is_well_while_its_node_sends_data() {
 #[test]
 fn a_rollout_may_move_vms_and_restart_their_node() {
     let mut it = Cluster::new();
-    let view = include_str!("../../../../plans/rollout/it_restarts/view.yaml");
+    let view = trilith_golden::section("rollout/it_restarts", "view.yaml");
     it.answers.view.as_mut().unwrap().upgrading =
-        crate::cluster::overview::tests::read_view(view).upgrading;
+        crate::cluster::overview::tests::read_view(&view).upgrading;
     it.vm.place.node = id(4);
     it.has(4, Some(RunState::Running));
     it.has(1, Some(RunState::Paused));

@@ -7,12 +7,11 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use utoipa::ToSchema as _;
 
-use super::{ENTRIES, entry, id, samples};
+use super::{entry, id, sample_entries, samples};
 use crate::cluster::records::{
     Action, Key, Kind, Location, Record, Snapshot, Table, Transaction, Versioned, folders,
 };
 use crate::cluster::vms::{Vm, format};
-use crate::golden;
 
 /// Writes the only record of a kind again. Also returns it as debug output, which has all of its fields.
 fn rewrite(it: &Snapshot, at: &Location) -> (Transaction, String) {
@@ -100,7 +99,7 @@ fn lines(all: impl IntoIterator<Item = String>) -> String {
 #[test]
 fn each_kind_is_written_back_to_the_same_path_and_bytes() {
     let (snapshot, mut kinds) = (samples(), BTreeSet::from([Kind::Import, Kind::Pvc]));
-    for line in ENTRIES.lines() {
+    for line in sample_entries().lines() {
         let (path, text) = line.split_once(' ').unwrap_or((line, ""));
         assert_rewritten(&snapshot, path, text);
         kinds.insert(Location::of(path).unwrap().kind);
@@ -137,12 +136,14 @@ fn fields_of_all_kinds_are_the_listed_ones() {
             if at.kind < Kind::Tenant { format!("{:?}", at.kind) } else { "Networks".into() };
         fields(&rewrite(&snapshot, &at).1).into_iter().map(move |it| format!("{owner}: {it}"))
     };
-    let all: BTreeSet<String> = ENTRIES.lines().flat_map(of).collect();
-    assert!(all.contains("Report: Hosting.room") && all.contains("Networks: Subnet.gateway"));
-    golden::check_cases("records/kinds", 1, "fields.txt", |_| lines(all.clone()));
+    trilith_golden::check_cases("records/kinds", 1, "fields.txt", |case| {
+        let all: BTreeSet<String> = case.section("entries.txt").lines().flat_map(of).collect();
+        assert!(all.contains("Report: Hosting.room") && all.contains("Networks: Subnet.gateway"));
+        lines(all)
+    });
 }
 
-/// `TRILITH_BLESS=1` writes the list of a format only once. A new field or value needs a new format, with a new folder.
+/// `TRILITH_BLESS=1` writes the list of a format only once. A new field or value needs a new format, with a new case.
 #[test]
 fn fields_and_values_of_a_format_of_vms_never_change() {
     let mut schemas = Vec::new();
@@ -151,18 +152,18 @@ fn fields_and_values_of_a_format_of_vms_never_change() {
         .iter()
         .filter_map(|(name, schema)| Some(format!("{name} = {}", json!(schema).get("enum")?)));
     let (values, has_newest) = (values.collect::<BTreeSet<_>>(), std::cell::Cell::new(false));
-    golden::check_cases("records/formats", 1, "fields.txt", |read| {
-        let (vm, frozen) =
-            (serde_json::from_str::<Vm>(&read("vm.json")).unwrap(), read("fields.txt"));
+    trilith_golden::check_cases("records/formats", 1, "fields.txt", |case| {
+        let vm: Vm = serde_json::from_str(case.section("vm.json")).unwrap();
         assert_eq!(format::least(&vm), vm.format);
-        assert_eq!(serde_json::to_string(&vm).unwrap(), read("vm.json").trim());
+        assert_eq!(serde_json::to_string(&vm).unwrap(), case.section("vm.json").trim());
         // The types show only the fields of the newest format.
         if vm.format < format::NEWEST {
-            return frozen;
+            return case.section("fields.txt").to_owned();
         }
         has_newest.set(true);
         let now = lines(fields(&format!("{vm:#?}")).into_iter().chain(values.clone()));
-        assert!(frozen.is_empty() || frozen == now, "format {} has changed:\n{now}", vm.format);
+        let frozen = case.optional("fields.txt");
+        assert!(frozen.is_none_or(|it| it == now), "format {} has changed:\n{now}", vm.format);
         now
     });
     assert!(has_newest.get(), "plans/records/formats has no sample of the newest format");

@@ -7,11 +7,11 @@ fn golden_plans() {
     crate::golden::check::<Osds>("osds", 12);
 }
 
-/// `plans/disk_commands/CASE`: each line of `commands.jsonl`, with its steps or its refusal.
+/// `plans/disk_commands`: each line of `commands.jsonl`, with its steps or its refusal.
 #[test]
 fn golden_commands() {
-    crate::golden::check_cases("disk_commands", 3, "steps.txt", |read| {
-        let observed = serde_yaml::from_str(&read("observed.yaml")).unwrap();
+    trilith_golden::check_cases("disk_commands", 3, "steps.txt", |case| {
+        let observed = serde_yaml::from_str(case.section("observed.yaml")).unwrap();
         let answer = |line: &str| {
             let (disk, verb) = serde_json::from_str(line).unwrap();
             let ceph = retirement::InCeph { osds: [(9, "x".into())].into(), objection: None };
@@ -22,7 +22,7 @@ fn golden_commands() {
             };
             [line, "\n  ", &lines.join("\n  "), "\n"].concat()
         };
-        read("commands.jsonl").lines().map(answer).collect()
+        case.section("commands.jsonl").lines().map(answer).collect()
     });
 }
 

@@ -3,14 +3,13 @@
 use std::fmt::Write as _;
 
 use super::*;
-use crate::golden;
 
 /// `plans/vm_orders`: the steps, then the states behind a `=`.
 #[test]
 fn golden_plans() {
-    golden::check_cases("vm_orders", 15, "steps.txt", |read| {
-        let desired: Desired = serde_yaml::from_str(&read("desired.yaml")).unwrap();
-        let observed: Observed = match serde_yaml::from_str(&read("observed.yaml")) {
+    trilith_golden::check_cases("vm_orders", 15, "steps.txt", |case| {
+        let desired: Desired = serde_yaml::from_str(case.section("desired.yaml")).unwrap();
+        let observed: Observed = match serde_yaml::from_str(case.section("observed.yaml")) {
             Ok(observed) => observed,
             Err(error) => return format!("{error}\n"),
         };

@@ -10,7 +10,7 @@ use crate::types::vms::volumes;
 /// A cluster whose rollout upgrades n4.
 fn upgrading() -> Cluster {
     let mut it = Cluster::new();
-    let mut view = read_view(include_str!("../../../../../plans/rollout/it_restarts/view.yaml"));
+    let mut view = read_view(&trilith_golden::section("rollout/it_restarts", "view.yaml"));
     view.nodes.remove(&id(5));
     view.nodes.get_mut(&id(4)).unwrap().silent = None;
     it.answers.view = Some(view);

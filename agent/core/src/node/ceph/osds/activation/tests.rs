@@ -5,18 +5,18 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// `plans/activation/CASE`: the request, the label as `ceph-bluestore-tool` prints it, other content of the disk, and
-/// the answer to `osd dump`. A missing file stands for a fact that has not been read.
+/// `plans/activation`: the request, the label as `ceph-bluestore-tool` prints it, other content of the disk, and
+/// the answer to `osd dump`. A missing section stands for a fact that has not been read.
 #[test]
 fn golden_decisions() {
-    crate::golden::check_cases("activation", 24, "decision.txt", |read| {
-        let request = serde_yaml::from_str(&read("request.yaml")).unwrap();
-        let some = |name: &str| Some(read(name)).filter(|text| !text.is_empty());
+    trilith_golden::check_cases("activation", 24, "decision.txt", |case| {
+        let request = serde_yaml::from_str(case.section("request.yaml")).unwrap();
         let facts = Facts {
-            label: some("label.json").and_then(|text| Label::parse(&text).unwrap()),
-            content: some("content.yaml").map(|text| serde_yaml::from_str(&text).unwrap()),
-            map: some("map.json")
-                .map(|text| Known::all(serde_json::from_str(&text).unwrap()).unwrap()),
+            label: case.optional("label.json").and_then(|text| Label::parse(text).unwrap()),
+            content: case.optional("content.yaml").map(|text| serde_yaml::from_str(text).unwrap()),
+            map: case
+                .optional("map.json")
+                .map(|text| Known::all(serde_json::from_str(text).unwrap()).unwrap()),
         };
         format!("{}\n", decide(&request, &facts))
     });

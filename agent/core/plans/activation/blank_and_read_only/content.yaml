@@ -1,1 +1,0 @@
-{begins_blank: true, read_only: true}

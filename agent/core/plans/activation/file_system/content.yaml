@@ -1,1 +1,0 @@
-{signatures: [ext4]}

@@ -1,1 +1,0 @@
-{signatures: [dos], users: [sda1, /srv]}

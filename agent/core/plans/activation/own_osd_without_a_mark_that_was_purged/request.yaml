@@ -1,6 +1,0 @@
-device: /dev/disk/by-id/ata-A
-cluster: 6b1e1c5e-7c31-4c4f-9f0a-0d5a3c7d9a11
-marks:
-- 90204252-85a7-8f98-8de3-0642dcdf89
-- 6e598f47-0aaf-8318-85d5-2db5c7fb13
-make: true

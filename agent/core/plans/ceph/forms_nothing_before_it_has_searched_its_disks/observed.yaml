@@ -1,3 +1,0 @@
-stores: {}
-monitor: !away 'no socket'
-manager_permit: false

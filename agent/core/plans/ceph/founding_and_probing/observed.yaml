@@ -1,7 +1,0 @@
-stores: {node1: {cluster: 6b1e1c5e-7c31-4c4f-9f0a-0d5a3c7d9a11}}
-monitor: !out probing
-manager_permit: false
-monitor_permit: "FSID=6b1e1c5e-7c31-4c4f-9f0a-0d5a3c7d9a11\nMONITORS=\"node1=[v2:10.0.0.1:3300/0] node2=[v2:10.0.0.2:3300/0] node3=[v2:10.0.0.3:3300/0]\"\n"
-others:
-  2: !says {data: founding}
-  3: !silent 'connection refused'

@@ -1,4 +1,0 @@
-stores: {}
-monitor: !away 'no socket'
-manager_permit: false
-restart_lock: {due: true}

@@ -1,2 +1,0 @@
-entries: {}
-order: []

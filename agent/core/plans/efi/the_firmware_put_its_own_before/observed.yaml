@@ -1,8 +1,0 @@
-entries:
-  0: {description: UiApp, path: [!other {kind: 4, subtype: 7, data: [1]}, !other {kind: 4, subtype: 6, data: [2]}]}
-  1: {description: Trilith 1, path: [!partition {number: 1, start: 2048, size: 4194304, uuid: 0a1b2c3d-4e5f-6071-8293-a4b5c6d7e8f9}, !file '\EFI\systemd\systemd-bootx64.efi']}
-  2: {description: Trilith 2, path: [!partition {number: 1, start: 2048, size: 4194304, uuid: 0a1b2c3d-4e5f-6071-8293-a4b5c6d7e8f9}, !file '\EFI\BOOT\BOOTX64.EFI']}
-  3: {description: Trilith 3, path: [!partition {number: 1, start: 2048, size: 4194304, uuid: 0a1b2c3d-4e5f-6071-8293-a4b5c6d7e8f9}, !file '\EFI\systemd\systemd-bootx64.efi']}
-  4: {description: Trilith 4, path: [!partition {number: 1, start: 2048, size: 4194304, uuid: 0a1b2c3d-4e5f-6071-8293-a4b5c6d7e8f9}, !file '\EFI\BOOT\BOOTX64.EFI']}
-  7: {description: UEFI PXEv4 (MAC:525400000101), path: [!other {kind: 2, subtype: 1, data: [208, 65, 3, 10]}, !other {kind: 3, subtype: 11, data: [82]}, !other {kind: 3, subtype: 12}]}
-order: [7, 0, 1, 2, 3, 4]

@@ -1,2 +1,0 @@
-reflects: true
-neighbors: {}

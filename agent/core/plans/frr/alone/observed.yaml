@@ -1,1 +1,0 @@
-!away 'bgpd is not running'

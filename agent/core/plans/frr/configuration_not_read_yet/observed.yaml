@@ -1,2 +1,0 @@
-!sessions
-10.0.0.2: {state: Established, since: 1795248000, bfd: up}

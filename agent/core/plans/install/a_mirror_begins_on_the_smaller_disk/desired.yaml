@@ -1,5 +1,0 @@
-disk: {serial: SA}
-release: {label: trilith_2, data: d2, tree: t2}
-medium: m2
-mirror: {serial: SB}
-wipe: [SB]

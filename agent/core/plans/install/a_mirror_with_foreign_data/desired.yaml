@@ -1,4 +1,0 @@
-disk: {kind: ssd}
-release: {label: trilith_2, data: d2, tree: t2}
-medium: m2
-mirror: {kind: ssd}

@@ -1,4 +1,0 @@
-disk: {serial: SA}
-wipe: [SB]
-release: {label: trilith_2, data: d2, tree: t2}
-medium: m2

@@ -1,7 +1,0 @@
-disks:
-  sda:
-    block: {ids: [ata-SA], serial: SA, model: FAST 500, size: 500000000000, kind: ssd, transport: sata}
-    signatures: [crypto_LUKS]
-  sdb:
-    block: {ids: [ata-SB], serial: SB, model: FAST 500, size: 500000000000, kind: ssd, transport: sata}
-    signatures: [zfs_member]

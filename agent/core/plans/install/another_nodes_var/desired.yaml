@@ -1,3 +1,0 @@
-disk: {serial: SA}
-release: {label: trilith_2, data: d2, tree: t2}
-medium: m2

@@ -1,3 +1,0 @@
-disk: {kind: hdd}
-release: {label: trilith_2, data: d2, tree: t2}
-medium: m2

@@ -1,4 +1,0 @@
-disks:
-  vda:
-    block: {size: 500000000000}
-    signatures: [data]

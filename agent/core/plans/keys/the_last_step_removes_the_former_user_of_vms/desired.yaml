@@ -1,2 +1,0 @@
-generation: 2
-keys: {client.libvirt: new, client.vms-2: new}

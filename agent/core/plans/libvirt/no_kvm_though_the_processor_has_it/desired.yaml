@@ -1,1 +1,0 @@
-secret: {uuid: 2f1f7a5e-0d1c-4c56-9a53-5a1d6ab0c001, key: c3dvcmRmaXNo}

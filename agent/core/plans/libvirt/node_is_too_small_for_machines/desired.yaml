@@ -1,1 +1,0 @@
-reserve: {coordinator: true, osds: {ssd: 1}}

@@ -1,1 +1,0 @@
-reserve: {cpus: 2, memory: 4GiB}

@@ -1,2 +1,0 @@
-links:
-  - {name: eno1, index: 2, kind: nic, mac: "52:54:00:00:00:01", permanent_mac: "52:54:00:00:00:01", up: true, carrier: true}

@@ -1,2 +1,0 @@
-links:
-  - {name: eth0, index: 2, kind: nic, mac: "52:54:00:00:00:01", up: true, carrier: true, group: 29810}

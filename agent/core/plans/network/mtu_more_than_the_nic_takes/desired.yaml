@@ -1,2 +1,0 @@
-links:
-  uplink: {kind: !nic {name: eth0}, mtu: 9000}

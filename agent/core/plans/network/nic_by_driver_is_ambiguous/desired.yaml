@@ -1,4 +1,0 @@
-links:
-  uplink:
-    kind: !nic {driver: ixgbe}
-    addresses: [10.0.0.3/24]

@@ -1,2 +1,0 @@
-links:
-  uplink: {kind: !nic {name: eth0}}

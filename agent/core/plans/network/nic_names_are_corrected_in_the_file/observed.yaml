@@ -1,6 +1,0 @@
-links:
-  - {name: enp6s0, index: 2, kind: nic, permanent_mac: "52:54:00:00:00:02", alternative_names: [formerly-enp5s0]}
-  - {name: enp7s0, index: 3, kind: nic, permanent_mac: "52:54:00:00:00:03", alternative_names: [formerly-enp6s0]}
-known:
-  lan: {enp5s0: "52:54:00:00:00:02"}
-  san: {enp6s0: "52:54:00:00:00:03"}

@@ -1,6 +1,0 @@
-links:
-  - {name: eth0, index: 2, kind: nic, mac: "52:54:00:00:00:01", up: true, carrier: true, group: 29810}
-addresses:
-  - {link: eth0, address: "fd00::3/64", protocol: 116, tentative: true}
-routes:
-  - {destination: "::/0", gateway: "fd00::1", link: eth0, metric: 1024, protocol: 116}

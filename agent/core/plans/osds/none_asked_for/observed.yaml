@@ -1,3 +1,0 @@
-disks: {}
-requests: {}
-outcomes: {}

@@ -1,5 +1,0 @@
-disks:
-  sda: {ids: [wwn-A], paths: [pci-1], serial: 5000c500a1b2c3d7, unit_serial: ZC1A2B3C0000C9301234, wwn: "0x5000c500a1b2c3d7", model: ST4000NM0025, kind: hdd, transport: sas, size: 4000787030016}
-  sdb: {ids: [], paths: [pci-2], serial: 5000c500a1b2c3e7, unit_serial: ZC1A2B3D0000C9301234, wwn: "0x5000c500a1b2c3e7", model: ST4000NM0025, kind: hdd, transport: sas, size: 4000787030016}
-  sdm: {ids: [], paths: [pci-3], serial: 5000c500a1b2c3d7, unit_serial: ZC1A2B3C0000C9301234, wwn: "0x5000c500a1b2c3d7", model: ST4000NM0025, kind: hdd, transport: sas, size: 4000787030016}
-  sdn: {ids: [wwn-B], paths: [pci-4], serial: 5000c500a1b2c3e7, unit_serial: ZC1A2B3D0000C9301234, wwn: "0x5000c500a1b2c3e7", model: ST4000NM0025, kind: hdd, transport: sas, size: 4000787030016}

@@ -1,2 +1,0 @@
-nodes: 3
-observed: {leaving: [3], fenced: [3]}

@@ -1,5 +1,0 @@
-node: 1
-members: {1: node1, 2: node2, 3: node3}
-synchronous: false
-port: 5432
-shared: {ttl: 30}

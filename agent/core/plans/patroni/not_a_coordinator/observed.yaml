@@ -1,3 +1,0 @@
-server: !away 'this node has none'
-keeper: true
-permit: true

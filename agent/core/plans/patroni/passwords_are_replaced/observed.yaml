@@ -1,8 +1,0 @@
-stale: [replicator, rewinder]
-server: !up
-  {state: running, role: primary, timeline: 2, since: '2026-11-21 08:00:00+00:00', position: 900, replicas: {node2: sync, node3: async}, shared: {ttl: 30, postgresql: {use_slots: true, parameters: {max_connections: 100, wal_level: replica}}}}
-keeper: true
-permit: true
-others:
-  2: !says {role: sync standby, turn: {}}
-  3: !says {role: replica, turn: {}}

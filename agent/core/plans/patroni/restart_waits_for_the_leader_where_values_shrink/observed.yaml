@@ -1,7 +1,0 @@
-server: !up {state: running, role: replica, timeline: 2, position: 900, leader: 900, replication: streaming, restart: {max_connections: shrinks}}
-keeper: true
-permit: true
-restart_lock: {fresh: 7}
-others:
-  2: !says {role: leader, turn: {asks: 3, vote: {node: 2, ticket: 3}}}
-  3: !says {role: replica, turn: {}}

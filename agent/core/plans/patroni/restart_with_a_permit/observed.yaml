@@ -1,7 +1,0 @@
-server: !up {state: running, role: replica, timeline: 2, position: 900, leader: 900, replication: streaming, restart: {max_connections: other}}
-keeper: true
-permit: true
-restart_lock: {fresh: 8, stand: {asks: 7, vote: {node: 1, ticket: 7}, holds: true}}
-others:
-  2: !says {role: leader, turn: {vote: {node: 1, ticket: 7}}}
-  3: !says {role: replica, turn: {vote: {node: 1, ticket: 7}}}

@@ -1,4 +1,0 @@
-server: !away 'nothing listens'
-keeper: false
-others:
-  2: !says {turn: {}}

@@ -1,8 +1,0 @@
-me: 9
-root: aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa
-runs:
-  - {from: 0, size: 4194304}
-  - {from: 4194304, size: 4194304}
-  - {from: 8388608, size: 4096}
-  - {from: 20000000, size: 4096}
-  - {from: 30000000, size: 4096}

@@ -1,4 +1,0 @@
-me: 3
-root: aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa
-runs:
-  []

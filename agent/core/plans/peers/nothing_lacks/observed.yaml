@@ -1,3 +1,0 @@
-- id: 4
-  name: hv4
-  shared: {roots: [aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa]}

@@ -1,5 +1,0 @@
-wish: {number: 4, version: '2', state: running, who: alice, at: 1}
-nodes:
-  1: {name: n1, word: {running: '1', proven: true, boot: b1, parts: {machines: 2, hosting: {cpus: 16, room: 0, qemu: 10000002, processor: A, machines: {u1: {name: fast, memory: 2147483648, cpus: 2, passthrough: true}, u2: {name: web, memory: 2147483648, cpus: 2}}}}}}
-  2: {name: n2, word: {running: '1', proven: true, boot: b1, parts: {machines: 0, hosting: {cpus: 16, room: 4294967296, qemu: 10000002, processor: B, machines: {}}}}}
-  3: {name: n3, word: {running: '1', proven: true, boot: b1, parts: {machines: 0, hosting: {cpus: 16, room: 68719476736, qemu: 10000002, processor: A, machines: {}}}}}

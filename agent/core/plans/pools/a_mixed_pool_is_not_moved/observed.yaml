@@ -1,1 +1,0 @@
-cluster: {health: HEALTH_OK, monitors: {of: 3, all: 3}, managers: {of: 1, all: 3}, osds: {of: 20, all: 20}, osds_in: 20, rules: [replicated_rule, by-host], classes: [hdd, ssd], pools: {.mgr: {size: 3, min_size: 2, rule: replicated_rule, applications: [mgr]}, machines: {size: 3, min_size: 2, rule: by-host, applications: [rbd]}}}

@@ -1,1 +1,0 @@
-cluster: {health: HEALTH_OK, monitors: {of: 3, all: 3}, managers: {of: 1, all: 3}, osds: {of: 20, all: 20}, osds_in: 20, rules: [by-host-ssd], classes: [nvme, ssd], pools: {machines: {size: 3, min_size: 2, rule: by-host-ssd, applications: [rbd], bulk: true}}}

@@ -1,1 +1,0 @@
-cluster: {health: HEALTH_OK, classes: [hdd, ssd], rules: [by-host-ssd, by-host-hdd], pools: {machines: {size: 3, min_size: 2, rule: by-host-ssd, applications: [rbd], bulk: true}, machines-hdd: {size: 3, min_size: 2, rule: by-host-hdd, applications: [rbd], bulk: true}, machines-ec-4-2: {size: 6, min_size: 5, rule: machines-ec-4-2, applications: [rbd], overwrites: true}}}

@@ -1,1 +1,0 @@
-cluster: {health: HEALTH_OK, monitors: {of: 3, all: 3}, managers: {of: 1, all: 3}, osds: {of: 4, all: 4}, osds_in: 4, placement: {active+clean: 33}, rules: [by-osd], pools: {machines: {size: 3, min_size: 2, rule: by-osd, applications: []}}}

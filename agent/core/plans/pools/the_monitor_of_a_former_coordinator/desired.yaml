@@ -1,2 +1,0 @@
-pools: {machines: {size: 3, min_size: 2, domain: host}}
-monitors: [n1, n2, n4]

@@ -1,2 +1,0 @@
-units: !away no such socket
-files: {}

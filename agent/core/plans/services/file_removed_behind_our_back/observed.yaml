@@ -1,3 +1,0 @@
-units: !units
-    ssh.service: {load: loaded, active: active, job: false, result: success}
-files: {}

@@ -1,1 +1,0 @@
-units: {frr.service: {}, nftables.service: {}, ssh.service: {}, zookeeper.service: {}}

@@ -1,5 +1,0 @@
-units: !units
-    frr.service: {load: loaded, active: active, job: false, result: success}
-    nftables.service: {load: loaded, active: reloading, job: true, result: success}
-    ssh.service: {load: loaded, active: inactive, job: false, result: success}
-    zookeeper.service: {load: loaded, active: inactive, job: false, result: success}

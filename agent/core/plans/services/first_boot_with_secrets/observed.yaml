@@ -1,2 +1,0 @@
-units: !units
-    ssh.service: {load: loaded, active: inactive, job: false, result: success}

@@ -1,1 +1,0 @@
-units: {ssh.service: {limits: {memory_max: 1073741824}}}

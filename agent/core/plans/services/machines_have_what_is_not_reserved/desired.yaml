@@ -1,1 +1,0 @@
-units: {machine.slice: {without: {cpus: 2, memory: 4GiB}}}

@@ -1,3 +1,0 @@
-units: !units
-    ssh.service: {load: loaded, active: inactive, job: false, result: success}
-files: {}

@@ -1,3 +1,0 @@
-units: !units
-    ssh.service: {load: loaded, active: deactivating, job: true, result: success}
-files: {}

@@ -1,1 +1,0 @@
-units: {machine.slice: {without: {coordinator: true, osds: {nvme: 2, hdd: 1}}}}

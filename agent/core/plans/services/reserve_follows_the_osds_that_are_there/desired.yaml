@@ -1,1 +1,0 @@
-units: {machine.slice: {without: {osds: {ssd: 1}}}}

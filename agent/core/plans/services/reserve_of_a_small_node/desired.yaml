@@ -1,1 +1,0 @@
-units: {machine.slice: {without: {coordinator: true, osds: {ssd: 1}}}}

@@ -1,1 +1,0 @@
-units: {machine.slice: {without: {cpus: 1, memory: 1GiB}}}

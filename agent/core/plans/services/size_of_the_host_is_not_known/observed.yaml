@@ -1,2 +1,0 @@
-units: !units
-    machine.slice: {load: loaded, active: active, job: false, result: ''}

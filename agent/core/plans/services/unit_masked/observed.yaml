@@ -1,4 +1,0 @@
-units: !units
-    ssh.service: {load: masked, active: inactive, job: false, result: success}
-files:
-  /run/trilith/authorized_keys: {content: "ssh-ed25519 AAAA one@host\n", mode: 384}

@@ -1,4 +1,0 @@
-units: !units
-    ssh.service: {load: loaded, active: activating, job: false, result: exit-code}
-files:
-  /run/trilith/authorized_keys: {content: "ssh-ed25519 AAAA one@host\n", mode: 384}

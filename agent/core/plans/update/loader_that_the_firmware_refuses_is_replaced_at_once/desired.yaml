@@ -1,3 +1,0 @@
-version: '2'
-source: https://os.example.net/trilith
-trust: aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa

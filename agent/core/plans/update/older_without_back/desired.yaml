@@ -1,3 +1,0 @@
-version: '1'
-source: https://os.example.net/trilith
-trust: aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa

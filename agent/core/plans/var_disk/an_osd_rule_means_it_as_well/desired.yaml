@@ -1,3 +1,0 @@
-!rule
-disk: {kind: ssd}
-osds: [{serial: SA}]

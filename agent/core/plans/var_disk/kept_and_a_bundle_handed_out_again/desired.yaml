@@ -1,3 +1,0 @@
-!rule
-disk: {serial: SA}
-handed_out: true

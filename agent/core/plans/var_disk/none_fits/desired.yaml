@@ -1,2 +1,0 @@
-!rule
-disk: {serial: SX}

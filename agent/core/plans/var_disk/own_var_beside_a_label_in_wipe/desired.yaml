@@ -1,3 +1,0 @@
-!rule
-disk: {kind: hdd}
-wipe: [ZC1A2B3C]

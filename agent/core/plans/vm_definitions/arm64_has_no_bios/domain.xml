@@ -1,1 +1,0 @@
-arm64 has no BIOS: create the VM with UEFI

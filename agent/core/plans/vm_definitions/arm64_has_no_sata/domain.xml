@@ -1,1 +1,0 @@
-arm64 has no SATA: choose another --bus

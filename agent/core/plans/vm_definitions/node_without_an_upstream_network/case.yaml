@@ -1,7 +1,0 @@
-kvm: true
-desired: {secret: 2f1f7a5e-0d1c-4c56-9a53-5a1d6ab0c001}
-order:
-  name: web1
-  start: 1
-  power: on
-  spec: {memory: 1073741824, nics: [{network: upstream}]}

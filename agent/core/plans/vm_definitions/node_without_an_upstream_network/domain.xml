@@ -1,1 +1,0 @@
-this node has no upstream network

@@ -1,9 +1,0 @@
-boot: b1
-orders:
-  boot: b0
-  vms:
-    00000000-0000-4000-8000-000000000001: {name: web1, start: 1, power: on, spec: {memory: 1073741824, firmware: bios}}
-domains:
-  00000000-0000-4000-8000-000000000002: {start: 1, state: ended, why: shutdown}
-starts:
-  00000000-0000-4000-8000-000000000002: {start: 1, state: ended, why: moved}

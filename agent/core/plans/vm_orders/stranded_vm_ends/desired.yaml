@@ -1,2 +1,0 @@
-secret: 2f1f7a5e-0d1c-4c56-9a53-5a1d6ab0c001
-upstream: {link: br0, bridge: true}

@@ -1,8 +1,0 @@
-boot: b1
-domains:
-  00000000-0000-4000-8000-000000000001: {start: 3, state: paused}
-  00000000-0000-4000-8000-000000000002: {start: 1, state: paused}
-stranded: [00000000-0000-4000-8000-000000000001]
-starts:
-  00000000-0000-4000-8000-000000000001: {start: 3, state: ended, why: moved}
-  00000000-0000-4000-8000-000000000002: {start: 1, state: ended, why: moved}

@@ -1,6 +1,0 @@
-boot: b1
-orders:
-  boot: b1
-  vms:
-    00000000-0000-4000-8000-000000000001: {name: web1, start: 1, power: off, spec: {memory: 1073741824, firmware: bios}}
-domains: {}

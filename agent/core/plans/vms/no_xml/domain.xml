@@ -1,1 +1,0 @@
-<domain type='kvm'><name>odd</name>

@@ -1,3 +1,0 @@
-directory: {}
-permit: false
-server: !away 'nothing listens on port 2281'

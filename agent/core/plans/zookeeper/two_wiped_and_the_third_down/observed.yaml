@@ -1,6 +1,0 @@
-directory: {}
-permit: false
-server: !away 'nothing listens on port 2281'
-others:
-  2: !says {data: empty}
-  3: !silent 'connection refused'
