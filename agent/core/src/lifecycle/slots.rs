@@ -230,7 +230,7 @@ mod tests {
     #[test]
     #[expect(clippy::disallowed_methods, reason = "a test reads the definitions")]
     fn the_minimum_size_follows_from_the_partition_definitions() {
-        let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../overlays/install");
+        let folder = trilith_golden::repository("overlays/install");
         let files = std::fs::read_dir(folder).unwrap();
         let size = |file: std::fs::DirEntry| {
             let text = std::fs::read_to_string(file.path()).unwrap();

@@ -87,8 +87,8 @@ fn the_outcome_explains_where_var_is() {
 #[test]
 #[expect(clippy::disallowed_methods, reason = "a test reads the definition")]
 fn the_partition_definition_matches_the_constants() {
-    let top = concat!(env!("CARGO_MANIFEST_DIR"), "/../../overlays/initrd/rootfs/usr/lib/trilith");
-    let text = std::fs::read_to_string(format!("{top}/kept-var/10-var.conf")).unwrap();
+    let top = trilith_golden::repository("overlays/initrd/rootfs/usr/lib/trilith");
+    let text = std::fs::read_to_string(top.join("kept-var/10-var.conf")).unwrap();
     let value = |key: &str| text.lines().find_map(|line| line.strip_prefix(key)).unwrap();
     assert_eq!((value("Type="), value("Label=")), (VAR_TYPE, LABEL));
     assert_eq!(value("SizeMinBytes="), format!("{}G", LEAST >> 30));

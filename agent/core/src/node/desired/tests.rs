@@ -1,7 +1,7 @@
 //! Desired network of every node in the sample cluster files.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use super::network;
 use crate::config::cluster_file::{Config, load};
@@ -14,7 +14,7 @@ mod every_key; // every key of the cluster file has an effect
 /// The text of every sample cluster file, by path.
 #[expect(clippy::disallowed_methods, reason = "a test reads the samples")]
 fn texts() -> Vec<(PathBuf, String)> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/clusters/valid");
+    let folder = trilith_golden::repository("tests/clusters/valid");
     let files = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
     let yaml = files.filter(|file| file.extension().is_some_and(|kind| kind == "yaml"));
     yaml.map(|file| (file.clone(), fs::read_to_string(&file).unwrap())).collect()

@@ -2,7 +2,7 @@
 //! an editor, and values that are wrong by themselves are marked there.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use jsonschema::Validator;
 use proptest::prelude::*;
@@ -73,7 +73,7 @@ fn errors(text: &str) -> Vec<String> {
 
 #[expect(clippy::disallowed_methods, reason = "a test reads the samples")]
 fn samples() -> Vec<(PathBuf, String)> {
-    let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let repository = trilith_golden::repository("");
     let folders = ["tests/clusters/valid", "tests/clusters/rehearsed"];
     let entries = folders.into_iter().flat_map(|it| fs::read_dir(repository.join(it)).unwrap());
     let files = entries.map(|entry| entry.unwrap().path());
