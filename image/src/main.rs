@@ -7,8 +7,6 @@ mod completions; // shell completions and man pages
 mod exec; // runs other programs
 mod exit; // exit codes and error output
 #[cfg(test)]
-mod golden; // files with what tests expect
-#[cfg(test)]
 mod manual; // the generated pages of the manual
 mod media; // starts servers from boot media and from the network
 mod old_names; // options of earlier releases

@@ -8,7 +8,7 @@ mod references; // links and commands on all pages
 
 use std::fmt::Write as _;
 
-use crate::golden::{compare, repository};
+use trilith_golden::check_file;
 
 pub(crate) use command_line::commands;
 
@@ -36,13 +36,11 @@ fn table(head: &[&str], rows: &[Vec<String>]) -> String {
 #[test]
 fn the_page_about_the_cluster_file_is_current() {
     let page = cluster_file::page();
-    compare(&repository("docs/reference/cluster-file.md"), &page)
-        .unwrap_or_else(|old| panic!("{old}"));
+    check_file("docs/reference/cluster-file.md", &page);
 }
 
 #[test]
 fn the_page_about_the_command_line_is_current() {
     let page = command_line::page();
-    compare(&repository("docs/reference/command-line.md"), &page)
-        .unwrap_or_else(|old| panic!("{old}"));
+    check_file("docs/reference/command-line.md", &page);
 }

@@ -8,17 +8,14 @@
 
 use std::fmt::Write as _;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 use trilith_core::config::recovery::Code;
+use trilith_golden::{compare, repository};
 
 /// The prefix of a command line.
 const PROMPT: &str = "$ ";
-
-fn repository() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
-}
 
 /// Runs the command lines of a session in a folder with some files of the repository.
 fn run(session: &str) -> String {
@@ -28,7 +25,7 @@ fn run(session: &str) -> String {
         ("tests/clusters/invalid/coordinators-even.yaml", "wrong.yaml"),
         ("tests/released/511b983/identity.txt", "identity.txt"),
     ] {
-        fs::copy(repository().join(from), folder.path().join(to)).unwrap();
+        fs::copy(repository(from), folder.path().join(to)).unwrap();
     }
     let mut transcript = String::new();
     for line in session.lines().filter_map(|line| line.strip_prefix(PROMPT)) {
@@ -75,16 +72,10 @@ fn steady(text: &str) -> String {
 #[test]
 fn every_session_has_the_expected_output() {
     let mut differing = Vec::new();
-    for entry in fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/messages")).unwrap()
-    {
+    for entry in fs::read_dir(repository("image/tests/messages")).unwrap() {
         let path = entry.unwrap().path();
-        let expected = fs::read_to_string(&path).unwrap();
-        let actual = run(&expected);
-        if std::env::var_os("TRILITH_BLESS").is_some() {
-            fs::write(&path, &actual).unwrap();
-        } else if actual != expected {
-            differing.push(format!("{}: expected\n{expected}\nnot\n{actual}", path.display()));
-        }
+        let actual = run(&fs::read_to_string(&path).unwrap());
+        differing.extend(compare(path, &actual).err());
     }
     assert!(differing.is_empty(), "{}", differing.join("\n"));
 }

@@ -92,7 +92,7 @@ pub(crate) fn drivers(
 mod tests {
     use std::process::Command;
 
-    use crate::golden::repository;
+    use trilith_golden::repository;
 
     /// Runs the script `$0` on a layer with two drivers, and prints the archive of disks. The programs of the tools tree
     /// are replaced: no module has dependencies, and an archive is a list of files with their contents.

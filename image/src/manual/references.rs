@@ -5,9 +5,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use clap::Command;
+use trilith_golden::repository;
 
 use super::command_line::commands;
-use crate::golden::repository;
 
 /// Returns the README and all pages of the manual.
 pub(super) fn pages() -> Vec<PathBuf> {

@@ -360,7 +360,6 @@ fn osd(number: usize, class: DiskKind) -> Value {
 mod tests {
     use std::fmt::Write as _;
     use std::fs;
-    use std::path::Path;
 
     use super::*;
     use crate::artifact;
@@ -369,8 +368,8 @@ mod tests {
     /// Compares each valid sample with tests/clusters/rehearsed. `TRILITH_BLESS=1` updates those files.
     #[test]
     fn every_sample_can_be_rehearsed() {
-        let golden = artifact::repository().join("tests/clusters/rehearsed");
-        let mut failed = String::new();
+        let golden = trilith_golden::repository("tests/clusters/rehearsed");
+        let mut failed = Vec::new();
         let mut seen = 0;
         for entry in fs::read_dir(artifact::cluster("")).unwrap() {
             let path = entry.unwrap().path();
@@ -387,20 +386,11 @@ mod tests {
                 writeln!(text, "# {change}").unwrap();
             }
             text += &remapped.file;
-            compare(&golden.join(path.file_name().unwrap()), &text, &mut failed);
+            let file = golden.join(path.file_name().unwrap());
+            failed.extend(trilith_golden::compare(file, &text).err());
         }
         assert!(seen >= 5, "{seen} samples");
-        assert!(failed.is_empty(), "{failed}");
-    }
-
-    fn compare(golden: &Path, text: &str, failed: &mut String) {
-        if std::env::var_os("TRILITH_BLESS").is_some() {
-            fs::create_dir_all(golden.parent().unwrap()).unwrap();
-            fs::write(golden, text).unwrap();
-        }
-        if fs::read_to_string(golden).unwrap_or_default() != text {
-            writeln!(failed, "{}:\n{text}", golden.display()).unwrap();
-        }
+        assert!(failed.is_empty(), "{}", failed.join("\n"));
     }
 
     fn lab(change: impl FnOnce(&mut Value)) -> String {

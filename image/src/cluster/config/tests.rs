@@ -11,11 +11,10 @@ use trilith_core::config::cluster_file::{self, Checked};
 use trilith_core::node::explain::explain;
 
 use super::{nodes, render};
-use crate::golden;
 
 /// Returns a folder below `tests/clusters` of the repository.
 fn folder(name: &str) -> PathBuf {
-    golden::repository("tests/clusters").join(name)
+    trilith_golden::repository("tests/clusters").join(name)
 }
 
 /// Returns the files of a folder with this name ending, sorted by name.
@@ -35,7 +34,7 @@ fn name(file: &Path) -> String {
 /// Compares a text, without its colours, with the golden file.
 fn expect(file: &Path, coloured: &str, differing: &mut Vec<String>) {
     let actual = anstream::adapter::strip_str(coloured).to_string();
-    differing.extend(golden::compare(file, &actual).err());
+    differing.extend(trilith_golden::compare(file, &actual).err());
 }
 
 /// Checks every file of a folder and compares the messages.

@@ -10,7 +10,6 @@ use super::files;
 use super::hosts::Hosts;
 use crate::cluster::vault::Lock;
 use crate::cluster::{init, make, now};
-use crate::golden;
 
 const BONDED: &str = include_str!("samples/bonded.yml");
 const FLAT: &str = include_str!("samples/flat.yml");
@@ -41,9 +40,9 @@ fn read(all: &[(&str, &str)], folder: &str, group: Option<&str>) -> Result<Inven
 fn samples_give_the_golden_cluster_files_and_these_are_valid() {
     for (name, text) in [("bonded", BONDED), ("flat", FLAT)] {
         let result = converted(text).unwrap();
-        let file = golden::repository("image/src/cluster/import/samples").join(name);
-        golden::compare(&file.with_extension("cluster.yaml"), &result.text).unwrap();
-        golden::compare(&file.with_extension("txt"), &result.report("cluster.yaml")).unwrap();
+        let file = trilith_golden::repository("image/src/cluster/import/samples").join(name);
+        trilith_golden::check_file(file.with_extension("cluster.yaml"), &result.text);
+        trilith_golden::check_file(file.with_extension("txt"), &result.report("cluster.yaml"));
         cluster_file::load(&result.text).unwrap();
     }
 }

@@ -1,6 +1,4 @@
-use std::fs;
 use std::net::Ipv4Addr;
-use std::path::Path;
 use std::sync::Arc;
 
 use axum::body::{Body, to_bytes};
@@ -36,14 +34,9 @@ mod web; // files, cookies, origins and WebSockets of browsers
 /// `TRILITH_BLESS=1` writes the document again.
 #[test]
 fn openapi_document_is_the_one_in_the_repository() {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("openapi.json");
     let document = document::complete(documented().into_openapi());
     let document = document.to_pretty_json().unwrap() + "\n";
-    if std::env::var_os("TRILITH_BLESS").is_some() {
-        fs::write(&file, &document).unwrap();
-    }
-    let expected = fs::read_to_string(&file).unwrap_or_default();
-    assert!(document == expected, "{} is old; TRILITH_BLESS=1 writes it again", file.display());
+    trilith_golden::check_file("agent/daemons/api/openapi.json", &document);
 }
 
 /// A cluster with a coordinator, another node and one VM.

@@ -1,12 +1,11 @@
 //! Renders screens in the sizes of a serial terminal and of a larger one.
 
 use std::fmt::Write as _;
-use std::fs;
-use std::path::Path;
 
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 use ratatui::buffer::{Buffer, Cell};
+use trilith_golden::check_file;
 
 use super::*;
 
@@ -19,18 +18,8 @@ fn golden(name: &str, mut screen: Screen) {
         terminal.draw(|frame| draw(frame, &mut screen)).unwrap();
         let text: Vec<String> = (0..rows).map(|row| line(&terminal, columns, row)).collect();
         let text = text.join("\n") + "\n";
-        compare(&format!("screens/{name}-{columns}x{rows}.txt"), &text);
+        check_file(format!("agent/daemons/console/screens/{name}-{columns}x{rows}.txt"), &text);
     }
-}
-
-/// Compares a text with a golden file, whose path begins in the folder of this crate.
-fn compare(file: &str, text: &str) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(file);
-    if std::env::var_os("TRILITH_BLESS").is_some() {
-        fs::write(&path, text).unwrap();
-    }
-    let good = fs::read_to_string(&path).unwrap_or_default();
-    assert!(text == good, "the screen differs from {}:\n{text}", path.display());
 }
 
 /// Draws the cells of a terminal as SVG, each 9 by 18 pixels.
@@ -205,6 +194,6 @@ older_bundles: []";
     let mut screen = Screen { cluster, ..shows(&subjects("state: converged")) };
     let mut terminal = Terminal::new(TestBackend::new(80, 24)).unwrap();
     terminal.draw(|frame| draw(frame, &mut screen)).unwrap();
-    compare("../../../docs/console.svg", &picture(terminal.backend().buffer()));
+    check_file("docs/console.svg", &picture(terminal.backend().buffer()));
     golden("cluster", screen);
 }

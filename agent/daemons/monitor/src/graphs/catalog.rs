@@ -173,7 +173,7 @@ impl Definition {
 
 #[cfg(test)]
 mod tests {
-    use std::{env, fs};
+    use std::fs;
 
     use serde_json::{Value, json};
 
@@ -207,11 +207,11 @@ mod tests {
             "templating": { "list": [{ "name": "source", "type": "datasource", "query": "prometheus" }] },
             "panels": ALL.iter().enumerate().map(panel).collect::<Vec<_>>(),
         });
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/monitoring/grafana.json");
-        if env::var_os("TRILITH_BLESS").is_some() {
-            fs::write(path, format!("{dashboard:#}\n")).unwrap();
+        let file = trilith_golden::repository("docs/monitoring/grafana.json");
+        let stored = serde_json::from_slice::<Value>(&fs::read(&file).unwrap()).ok();
+        // The order of the keys does not matter.
+        if stored.as_ref() != Some(&dashboard) {
+            trilith_golden::check_file(file, &format!("{dashboard:#}\n"));
         }
-        let stored: Value = serde_json::from_slice(&fs::read(path).unwrap()).unwrap();
-        assert!(stored == dashboard, "TRILITH_BLESS=1 writes {path} again");
     }
 }

@@ -19,14 +19,13 @@ fn written(dhcp: &str, ipxe: bool) -> String {
 
 #[test]
 fn each_configuration_equals_its_golden_file() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/media/netboot/dnsmasq");
+    let folder = Path::new("image/src/media/netboot/dnsmasq");
     for (name, dhcp, ipxe) in [
         ("proxy", "proxy", true),
         ("own", "10.9.0.100-10.9.0.120", true),
         ("own-http-only", "10.9.0.100-10.9.0.120", false),
     ] {
-        let (path, text) = (folder.join(format!("{name}.conf")), written(dhcp, ipxe));
-        crate::golden::compare(&path, &text).unwrap();
+        trilith_golden::check_file(folder.join(format!("{name}.conf")), &written(dhcp, ipxe));
     }
 }
 

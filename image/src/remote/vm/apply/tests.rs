@@ -10,9 +10,9 @@ use serde_json::{Value, json};
 use trilith_core::cluster::vms::api::ViewState;
 use trilith_core::cluster::vms::seed::digest::{SeedDigests, keyed};
 use trilith_core::types::vms::Power;
+use trilith_golden::{check_file, repository};
 
 use super::*;
-use crate::golden::{compare, repository};
 use world::World;
 
 const ALL: Permits = Permits { prune: true, restart: true };
@@ -24,7 +24,7 @@ fn sample(name: &str) -> String {
 }
 
 fn golden(name: &str, text: &str) {
-    compare(&repository(&format!("tests/vm-files/{name}.txt")), text).unwrap();
+    check_file(format!("tests/vm-files/{name}.txt"), text);
 }
 
 fn parsed(text: &str) -> Wanted {

@@ -27,7 +27,7 @@ pub(super) fn layered(api: Shared, port: u16) -> Router {
     let tls = ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
     let tls = tls.with_safe_default_protocol_versions().unwrap();
     let tls = tls.with_root_certificates(RootCertStore::empty()).with_no_client_auth();
-    let files = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../web/src");
+    let files = trilith_golden::repository("agent/web/src");
     let web =
         Web { api: Arc::clone(&api), files, relay: Relay { tls: Arc::new(tls).into(), port } };
     web.around(all(api))

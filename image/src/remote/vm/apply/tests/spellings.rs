@@ -6,8 +6,8 @@ use std::path::Path;
 use clap::Parser;
 use trilith_core::types::vms::hardware::Bus;
 use trilith_core::types::vms::{Disk, Firmware, Spec};
+use trilith_golden::repository;
 
-use crate::golden::repository;
 use crate::remote::vm::apply::read::Wanted;
 use crate::remote::vm::settings::{Settings, disk};
 
