@@ -9,12 +9,13 @@ use std::path::{Path, PathBuf};
 
 use trilith_core::config::cluster_file::{self, Checked};
 use trilith_core::node::explain::explain;
+use trilith_golden::{Case, compare, repository};
 
 use super::{nodes, render};
 
 /// Returns a folder below `tests/clusters` of the repository.
 fn folder(name: &str) -> PathBuf {
-    trilith_golden::repository("tests/clusters").join(name)
+    repository("tests/clusters").join(name)
 }
 
 /// Returns the files of a folder with this name ending, sorted by name.
@@ -31,21 +32,37 @@ fn name(file: &Path) -> String {
     file.file_name().unwrap().to_string_lossy().into_owned()
 }
 
-/// Compares a text, without its colours, with the golden file.
-fn expect(file: &Path, coloured: &str, differing: &mut Vec<String>) {
-    let actual = anstream::adapter::strip_str(coloured).to_string();
-    differing.extend(trilith_golden::compare(file, &actual).err());
+fn without_colours(text: &str) -> String {
+    anstream::adapter::strip_str(text).to_string()
 }
 
-/// Checks every file of a folder and compares the messages.
+/// Returns the sections of a case that are cluster files.
+fn cluster_files(case: &Case) -> Vec<String> {
+    let mut names = case.names();
+    names.retain(|name| Path::new(name).extension().is_some_and(|it| it == "yaml"));
+    names
+}
+
+/// Checks every cluster file `NAME.yaml` of a folder, and compares the messages with `NAME.txt`. Both are sections of a
+/// `.txtar` file. They are files of their own only if a test gives the path to a program, or if the line breaks matter.
 fn compare_messages(folder: &str, check: impl Fn(&str, &Checked)) {
+    let messages = |name: &str, text: &str| {
+        let checked = cluster_file::check(text);
+        check(name, &checked);
+        without_colours(&render::problems(name, text, &checked.problems))
+    };
     let mut differing = Vec::new();
+    for file in files(folder, ".txtar") {
+        let mut case = Case::read(file);
+        for name in cluster_files(&case) {
+            let actual = messages(&name, case.section(&name));
+            differing.extend(case.compare(&name.replace(".yaml", ".txt"), &actual).err());
+        }
+        differing.extend(case.all_read().err());
+    }
     for file in files(folder, ".yaml") {
-        let text = fs::read_to_string(&file).unwrap();
-        let checked = cluster_file::check(&text);
-        check(&name(&file), &checked);
-        let messages = render::problems(&name(&file), &text, &checked.problems);
-        expect(&file.with_extension("txt"), &messages, &mut differing);
+        let actual = messages(&name(&file), &fs::read_to_string(&file).unwrap());
+        differing.extend(compare(file.with_extension("txt"), &actual).err());
     }
     assert!(differing.is_empty(), "{}", differing.join("\n"));
 }
@@ -87,7 +104,8 @@ fn every_sample_has_the_expected_explanation() {
         let config = cluster_file::load(&text).unwrap();
         let node = nodes::find(&config, &file, node).unwrap().id;
         let explanation = explain(&config, node).unwrap();
-        expect(&file, &render::explanation(&explanation), &mut differing);
+        let actual = without_colours(&render::explanation(&explanation));
+        differing.extend(compare(&file, &actual).err());
         explained.push(format!("{sample}.yaml"));
     }
     assert!(differing.is_empty(), "{}", differing.join("\n"));

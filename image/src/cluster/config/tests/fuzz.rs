@@ -9,8 +9,9 @@ use std::time::{Duration, Instant};
 use serde_yaml::Value;
 use trilith_core::config::cluster_file::{self, Checked, Severity};
 use trilith_core::node::explain::explain;
+use trilith_golden::Case;
 
-use super::{files, render};
+use super::{cluster_files, files, render};
 
 /// Maximum time for one input; a slower one is a finding. It is long because debug builds on a busy machine are slow.
 const SLOWEST: Duration = Duration::from_secs(5);
@@ -287,12 +288,23 @@ fn number_from_env(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |text| text.parse().expect("a number"))
 }
 
+/// Returns the texts of all sample cluster files.
+fn corpus() -> Vec<String> {
+    let paths = ["valid", "invalid", "warnings"].map(|folder| files(folder, ".yaml")).concat();
+    let mut texts: Vec<String> =
+        paths.iter().map(|path| fs::read_to_string(path).unwrap()).collect();
+    for file in ["invalid", "warnings"].map(|folder| files(folder, ".txtar")).concat() {
+        let case = Case::read(file);
+        texts.extend(cluster_files(&case).iter().map(|name| case.section(name).to_owned()));
+    }
+    texts
+}
+
 #[test]
 fn broken_files_neither_panic_nor_hang() {
     let seconds = number_from_env("TRILITH_FUZZ_SECONDS", 2);
     let seed = number_from_env("TRILITH_FUZZ_SEED", 1);
-    let paths = ["valid", "invalid", "warnings"].map(|folder| files(folder, ".yaml")).concat();
-    let corpus: Vec<String> = paths.iter().map(|path| fs::read_to_string(path).unwrap()).collect();
+    let corpus = corpus();
     let current: Current = Arc::default();
     let (finish, done) = mpsc::channel();
     let watcher = std::thread::spawn({

@@ -1,2 +1,0 @@
-# A list at the top.
-- version: 1
