@@ -264,7 +264,7 @@ fn limits_of_services_apply_only_to_new_bundles() {
 /// 800ff9b3 accepted this file. Without its bundle, an upgraded node could not be reached for a correction.
 #[test]
 fn a_bundle_with_the_as_number_of_a_ring_still_loads() {
-    let case = trilith_golden::Case::read("tests/clusters/invalid/frr-asn-of-ring.txtar");
+    let case = trilith_golden::Case::read("tests/clusters/invalid/frr.txtar");
     let file = case.section("frr-asn-of-ring.yaml");
     assert!(cluster_file::load(file).is_err());
     assert!(cluster_file::load_bundled(file).is_ok());
