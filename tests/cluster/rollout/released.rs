@@ -137,10 +137,6 @@ fn no_node_was_fenced(lab: &Lab) -> Result<()> {
 fn the_check_of_the_uki_refuses_a_release_without_a_list_of_drivers() -> Result<()> {
     let image = old_image()?.canonicalize()?;
     let target = image.ancestors().nth(2).context("the image is not in target/image")?;
-    if target.with_file_name("overlays").join("drivers").exists() {
-        println!("this release has passed the check in its own build");
-        return Ok(());
-    }
     let mut kept = target.join("build").read_dir()?.flatten();
     let layer = kept.find(|entry| entry.file_name().to_string_lossy().starts_with("layer-"));
     let mut check = Command::new(artifact::program("trilith")?);
