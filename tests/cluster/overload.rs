@@ -48,8 +48,6 @@ pub(crate) fn controller_session(node: &Container<'_>) -> Result<(Options, Strin
     let own = settings.nodes.get(&settings.node).context("the settings lack their own node")?;
     let subject = settings.certificate_subject(own);
     let (servers, accounts) = (settings.zookeeper, vec![(ACCOUNT.to_owned(), settings.password)]);
-    // Several providers are linked. This fails only if one is chosen already.
-    let _ = rustls::crypto::ring::default_provider().install_default();
     Ok((Options { servers, certificates, accounts, session: Duration::ZERO }, subject))
 }
 

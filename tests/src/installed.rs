@@ -6,12 +6,13 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
+use aws_lc_rs::digest::{Context as Hasher, SHA256};
 use gpt::GptConfig;
 use gpt::disk::LogicalBlockSize;
 use gpt::partition_types::EFI;
 use nix::errno::Errno;
 use nix::unistd::{Whence, lseek};
-use sha2::{Digest as _, Sha256};
+use trilith_core::types::names::hex;
 
 use crate::artifact;
 use crate::command::run;
@@ -101,7 +102,9 @@ pub fn digest(file: &Path) -> Result<String> {
     const BLOCK: u64 = 1 << 20;
     let file = File::open(file)?;
     let (size, zeros) = (file.metadata()?.len(), vec![0_u8; usize::try_from(BLOCK)?]);
-    let (mut hash, mut at) = (Sha256::new_with_prefix(size.to_le_bytes()), 0_u64);
+    let mut hash = Hasher::new(&SHA256);
+    hash.update(&size.to_le_bytes());
+    let mut at = 0_u64;
     while at < size {
         at = match lseek(&file, at.cast_signed(), Whence::SeekData) {
             Err(Errno::ENXIO) => break,
@@ -110,12 +113,12 @@ pub fn digest(file: &Path) -> Result<String> {
         let mut block = zeros.clone();
         file.read_exact_at(&mut block[..usize::try_from(BLOCK.min(size - at))?], at)?;
         if block != zeros {
-            hash.update(at.to_le_bytes());
+            hash.update(&at.to_le_bytes());
             hash.update(&block);
         }
         at += BLOCK;
     }
-    Ok(format!("{:x}", hash.finalize()))
+    Ok(hex(hash.finish().as_ref()))
 }
 
 /// Creates a real Ceph OSD on a disk with the image's own programs. The OSD belongs to no existing cluster.

@@ -6,18 +6,18 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use sha2::{Digest as _, Sha256};
+use aws_lc_rs::digest::{self, SHA256};
 use trilith_core::types::names::hex;
 
 /// A key under construction. Every part is written with its length, so that two different lists of parts never give the
 /// same bytes.
-pub(crate) struct Key(Sha256);
+pub(crate) struct Key(digest::Context);
 
 impl Key {
     /// Starts a key for one kind of result. `kind` ends in a number: increase it when a change of the code changes the
     /// result.
     pub(crate) fn new(kind: &str) -> Self {
-        Self(Sha256::new()).text(kind)
+        Self(digest::Context::new(&SHA256)).text(kind)
     }
 
     /// Adds a string.
@@ -44,13 +44,13 @@ impl Key {
 
     /// Returns the key: 16 hexadecimal digits, enough to distinguish the builds on one machine.
     pub(crate) fn finish(self) -> String {
-        let mut hex = hex(&self.0.finalize());
+        let mut hex = hex(self.0.finish().as_ref());
         hex.truncate(16);
         hex
     }
 
     fn part(&mut self, bytes: &[u8]) {
-        self.0.update((bytes.len() as u64).to_le_bytes());
+        self.0.update(&(bytes.len() as u64).to_le_bytes());
         self.0.update(bytes);
     }
 

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use anyhow::anyhow;
+use aws_lc_rs::rand::{SecureRandom as _, SystemRandom};
 use pem_rfc7468::LineEnding;
-use ring::rand::{SecureRandom as _, SystemRandom};
 use ssh_key::private::Ed25519Keypair;
 use time::{Duration, OffsetDateTime};
 use trilith_core::cluster::discover;

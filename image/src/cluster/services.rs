@@ -5,9 +5,9 @@
 use std::collections::btree_map::Entry as MapEntry;
 use std::net::IpAddr;
 
+use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use ring::hmac;
 use time::OffsetDateTime;
 use trilith_core::config::cluster_file::{Config, Node, Role};
 use trilith_core::config::operators;

@@ -7,11 +7,11 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use pem_rfc7468::LineEnding;
-use rustls::SignatureAlgorithm;
+use rustls::SignatureScheme;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::server::ParsedCertificate;
-use rustls::sign::CertifiedKey;
+use rustls::sign::{CertifiedKey, SigningKey};
 use time::OffsetDateTime;
 use trilith_core::config::cluster_file::api::Files;
 use trilith_core::config::cluster_file::{self, Config, Position, Problem, Severity};
@@ -127,11 +127,24 @@ fn load(
     combine(name, &read(chain, stored)?, &read(key, stored)?)
 }
 
+/// Whether the key is RSA with at most 4096 bits, P-256 or P-384. Browsers accept neither Ed25519
+/// nor P-521 in the certificate of a server, and release 0.3 cannot load a longer RSA key.
+fn is_supported(key: &dyn SigningKey) -> bool {
+    /// The size of a public RSA key of 4096 bits in DER, with the largest exponent.
+    const MAX_PUBLIC_KEY_BYTES: usize = 552;
+    let schemes = [
+        SignatureScheme::RSA_PSS_SHA256,
+        SignatureScheme::ECDSA_NISTP256_SHA256,
+        SignatureScheme::ECDSA_NISTP384_SHA384,
+    ];
+    key.choose_scheme(&schemes).is_some()
+        && key.public_key().is_some_and(|public| public.len() <= MAX_PUBLIC_KEY_BYTES)
+}
+
 fn combine(name: &str, chain: &[u8], key: &[u8]) -> Result<(Secret, Certificate)> {
     let (mut all, key) = (certificates(chain)?, private_key(key)?);
-    let signer = rustls::crypto::ring::sign::any_supported_type(&key).ok();
-    // Browsers accept no Ed25519 in the certificate of a server.
-    let Some(signer) = signer.filter(|it| it.algorithm() != SignatureAlgorithm::ED25519) else {
+    let signer = rustls::crypto::aws_lc_rs::sign::any_supported_type(&key).ok();
+    let Some(signer) = signer.filter(|it| is_supported(it.as_ref())) else {
         bail!("the key has an unsupported type: use RSA with 2048 to 4096 bits, P-256 or P-384");
     };
     let has_key = |it: &&Parsed| {

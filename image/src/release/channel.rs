@@ -170,8 +170,6 @@ impl Reader {
 /// Creates an HTTP client that accepts any certificate, as nodes do: the releases are verified by
 /// their own signatures. `secure`: refuses redirects to an address without encryption.
 fn client(secure: bool) -> Result<Client> {
-    // Without a default provider, reqwest would panic. An error means that there is one already.
-    let _present = rustls::crypto::ring::default_provider().install_default();
     let client = Client::builder().tls_danger_accept_invalid_certs(true).https_only(secure);
     client.timeout(LIMIT).build().context("cannot create an HTTP client")
 }

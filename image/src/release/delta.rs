@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use ring::digest::{SHA256, digest};
+use aws_lc_rs::digest::{SHA256, digest};
 use trilith_core::lifecycle::release::{Inside, PIECE, Piece, REFERENCE, WINDOW};
 use trilith_core::types::names;
 use zstd::stream::raw::CParameter;

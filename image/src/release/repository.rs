@@ -12,14 +12,13 @@ use aws_lc_rs::rand::SystemRandom;
 use clap::Args;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use sha2::{Digest as _, Sha256};
 use tough::TargetName;
 use tough::editor::signed::SignedRole;
 use tough::schema::{
     Hashes, KeyHolder, Metafile, Role, RoleType, Root, Signed, Snapshot, Target, Targets, Timestamp,
 };
 use trilith_core::lifecycle::release::Manifest;
-use trilith_core::types::names::Channel;
+use trilith_core::types::names::{Channel, sha256_bytes};
 use trilith_core::types::version::Version;
 
 use super::keys::store::Online;
@@ -105,7 +104,7 @@ fn verified<T: Role + Serialize + DeserializeOwned>(
     hashes: Option<&Hashes>,
     roots: &[Root],
 ) -> Result<Signed<T>> {
-    let known = hashes.is_none_or(|hashes| Sha256::digest(text)[..] == hashes.sha256[..]);
+    let known = hashes.is_none_or(|hashes| sha256_bytes(text)[..] == hashes.sha256[..]);
     ensure!(known, "{name} was changed after it was signed");
     let role: Signed<T> = serde_json::from_slice(text)
         .with_context(|| format!("cannot read the metadata in {name}"))?;
@@ -408,7 +407,7 @@ fn text<T: Serialize>(signed: &Signed<T>) -> Result<Vec<u8>> {
 }
 
 fn describe(text: &[u8], version: NonZeroU64) -> Metafile {
-    let sha256 = Sha256::digest(text).to_vec().into();
+    let sha256 = sha256_bytes(text).to_vec().into();
     let hashes = Some(Hashes { sha256, _extra: HashMap::new() });
     Metafile { hashes, length: Some(text.len() as u64), version, _extra: HashMap::new() }
 }

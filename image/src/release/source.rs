@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use sha2::{Digest as _, Sha256};
+use aws_lc_rs::digest::{Context, SHA256};
 use trilith_core::types::names::RootHash;
 use trilith_core::types::version::Version;
 
@@ -68,7 +68,7 @@ impl Source {
         let path = self.path(SUMS);
         let sums = fs::read_to_string(&path);
         let sums = sums.with_context(|| format!("cannot read {}", path.display()))?;
-        let mut all = Sha256::new();
+        let mut all = Context::new(&SHA256);
         for part in PARTS {
             let path = self.path(part);
             let digest = files::digest(&path)?.0;
@@ -79,8 +79,8 @@ impl Source {
                 path.display(),
                 self.version
             );
-            all.update(digest);
+            all.update(&digest);
         }
-        Ok(hex(&all.finalize()))
+        Ok(hex(all.finish().as_ref()))
     }
 }

@@ -28,8 +28,6 @@ pub(super) struct Nodes {
 impl Nodes {
     /// Creates these nodes, as copies of node 4 that have staged the next release. They are off.
     pub(super) fn new(lab: &Lab, ids: Vec<u16>) -> Result<Self> {
-        // Several providers are linked. This fails only if one is chosen already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
         // The threads of the runtime stay in the lab's network.
         lab.inside(|| {
             let runtime = Runtime::new()?;

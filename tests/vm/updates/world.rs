@@ -11,9 +11,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use sha2::{Digest as _, Sha256};
 use tempfile::TempDir;
 use trilith_core::lifecycle::release::description;
+use trilith_core::types::names::sha256_hex;
 use trilith_core::types::status::update::State;
 use trilith_tests::artifact;
 use trilith_tests::build::{Build, divided};
@@ -125,7 +125,7 @@ impl World {
 
     pub(super) fn trust(&self) -> Result<String> {
         let root = fs::read(self.operator.at("keys/roots/1.root.json"))?;
-        Ok(format!("{:x}", Sha256::digest(root)))
+        Ok(sha256_hex(&root))
     }
 
     /// Writes an upgrade request for 1.0-2.

@@ -117,7 +117,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let at = |name: &str| folder.path().join(name);
         let mut old = vec![0; 3 << 20];
-        ring::rand::SecureRandom::fill(&ring::rand::SystemRandom::new(), &mut old).unwrap();
+        aws_lc_rs::rand::fill(&mut old).unwrap();
         let new = [&old[..1_000_000], b"something else", &old[1_000_010..]].concat();
         std::fs::write(at("old"), &old).unwrap();
         std::fs::write(at("new"), &new).unwrap();

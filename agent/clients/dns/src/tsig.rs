@@ -1,8 +1,8 @@
 //! Signs a request and verifies its answers (RFC 8945).
 
+use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use ring::hmac;
 use trilith_core::config::cluster_file::dns::TsigAlgorithm;
 
 use crate::wire::{ANY, Answer, Signature, TSIG, name, sized, words};

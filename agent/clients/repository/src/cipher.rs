@@ -6,8 +6,8 @@
 //! A replacement adds a word to the backup key. So each beginning of its text is a former key, which still reads its files.
 
 use anyhow::{Context as _, Result, ensure};
-use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
-use ring::rand::{SystemRandom, generate};
+use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
+use aws_lc_rs::rand::{SystemRandom, generate};
 
 use crate::frame;
 

@@ -1,8 +1,8 @@
 //! Access lists. ZooKeeper does not pass them on to the entries below, so each new entry names its own.
 
+use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use trilith_core::node::render::records::{Accounts, WRITER};
 use zookeeper_client::{Acl, AuthId, Error, Permission};
 

@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
 use super::history::line;

@@ -5,11 +5,11 @@
 //! and which stays the same in a new bundle. So other nodes can store the bundle and pass it on,
 //! but not read it. The node checks the signature of the decrypted bundle, as with every other one.
 
+use aws_lc_rs::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
+use aws_lc_rs::error::Unspecified;
+use aws_lc_rs::hkdf::{HKDF_SHA256, Salt};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
-use ring::error::Unspecified;
-use ring::hkdf::{HKDF_SHA256, Salt};
 use serde::{Deserialize, Serialize};
 
 use crate::config::bundle::{Bundle, BundleError, Edition};
@@ -17,7 +17,7 @@ use crate::config::secrets::Secret;
 use crate::types::names::NodeId;
 
 /// The length of a nonce, in bytes.
-pub const NONCE: usize = ring::aead::NONCE_LEN;
+pub const NONCE: usize = aws_lc_rs::aead::NONCE_LEN;
 
 /// The purpose of the derived key (`info` in RFC 5869): no other use of the SSH host key gives the
 /// same key.

@@ -34,7 +34,8 @@ pub struct Secret(String);
 impl Secret {
     /// Its SHA-256 in base64. A short secret can be guessed from it.
     pub fn fingerprint(&self) -> String {
-        BASE64_STANDARD.encode(ring::digest::digest(&ring::digest::SHA256, self.0.as_bytes()))
+        BASE64_STANDARD
+            .encode(aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, self.0.as_bytes()))
     }
 
     /// Returns the text, for the file or the connection that needs it.

@@ -5,7 +5,7 @@
 //! known in advance are found here and reported to a person. Where libvirt would permit a harmful migration, these
 //! rules are stricter: a disk that is a device of this node would be another device on the next node.
 
-use ring::digest::{SHA256, digest};
+use aws_lc_rs::digest::{SHA256, digest};
 use roxmltree::{Document, Node};
 
 use crate::types::networks::functions::Counts;

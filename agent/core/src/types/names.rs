@@ -27,7 +27,7 @@ pub use access::{PersonName, TokenName};
 pub use alerts::{MailAddress, ReceiverName, SnmpUser};
 pub use backups::{BackupName, Certificates, DiskPath, NfsShare, UtcTime};
 pub(crate) use digests::uuid;
-pub use digests::{Fingerprint, RootHash, Sha256, hex, sha256_hex};
+pub use digests::{Fingerprint, RootHash, Sha256, hex, sha256_bytes, sha256_hex};
 pub use dns::{DnsKeyName, DnsName, InstallationId};
 pub use hardware::{
     DiskId, DriverName, EndorsementKey, HardwareSerial, HardwareUuid, PciPath, VmDevice, Wwn,

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 
+use aws_lc_rs::rand::{SecureRandom as _, SystemRandom};
 use axum::http::Uri;
 use axum::http::uri::PathAndQuery;
-use ring::rand::{SecureRandom as _, SystemRandom};
 use tokio::sync::watch;
 use trilith_core::cluster::access::quotas::Refusals;
 use trilith_core::cluster::records::{Snapshot, Versioned};

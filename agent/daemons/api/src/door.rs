@@ -194,7 +194,7 @@ mod tests {
     use std::time::Duration;
 
     use rustls::ServerConfig;
-    use rustls::crypto::ring::default_provider;
+    use rustls::crypto::aws_lc_rs::default_provider;
     use rustls::server::ResolvesServerCertUsingSni;
 
     use super::*;

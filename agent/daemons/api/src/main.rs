@@ -21,9 +21,6 @@ fn main() -> ExitCode {
             return NO_SETTINGS.into();
         }
     };
-    // Several cryptography providers are linked, so rustls needs an explicit choice. This fails only if a provider is
-    // already set.
-    let _ = rustls::crypto::ring::default_provider().install_default();
     // Two threads, so that an upload delays no other request.
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();

@@ -74,8 +74,6 @@ impl Connector {
 fn client(oidc: &Oidc) -> Result<Client, Failure> {
     let failed =
         |error: reqwest::Error| unusable(&format!("cannot prepare TLS: {}", cause(&error)));
-    // Without a default provider, reqwest would panic. An error means that there is one already.
-    let _present = rustls::crypto::ring::default_provider().install_default();
     // Sign-ins are rare, and a firewall can forget an idle connection.
     let builder = Client::builder().no_proxy().redirect(Policy::none()).pool_max_idle_per_host(0);
     let mut builder = builder.user_agent("trilith");

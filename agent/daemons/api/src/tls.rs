@@ -10,7 +10,8 @@ use std::sync::Arc;
 use axum::BoxError;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use rcgen::{CertificateParams, CustomExtension, KeyPair};
-use rustls::crypto::ring;
+use rustls::crypto::aws_lc_rs::default_provider;
+use rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use rustls::pki_types::pem::{self, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{
@@ -150,7 +151,7 @@ fn store(state: &Renewal) {
 pub(crate) fn named(pem: &Secret) -> Result<Arc<ServerConfig>, TlsError> {
     let pem = pem.reveal().as_bytes();
     let chain = CertificateDer::pem_slice_iter(pem).collect::<Result<_, _>>()?;
-    let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
         .with_protocol_versions(&[&TLS13])?
         .with_no_client_auth()
         .with_single_cert(chain, PrivateKeyDer::from_pem_slice(pem)?)?;
@@ -163,10 +164,10 @@ fn challenge(name: &str, proof: &str) -> Result<Arc<ServerConfig>, BoxError> {
     let (key, mut params) = (KeyPair::generate()?, CertificateParams::new([name.to_owned()])?);
     params.custom_extensions.push(CustomExtension::new_acme_identifier(&digest));
     let chain = vec![params.self_signed(&key)?.der().clone()];
-    let key = ring::sign::any_supported_type(&PrivateKeyDer::Pkcs8(key.serialize_der().into()))?;
+    let key = any_supported_type(&PrivateKeyDer::Pkcs8(key.serialize_der().into()))?;
     // `with_single_cert` would refuse the critical extension.
     let resolver = SingleCertAndKey::from(CertifiedKey::new(chain, key));
-    let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let mut config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
         .with_protocol_versions(&[&TLS13, &TLS12])?
         .with_no_client_auth()
         .with_cert_resolver(Arc::new(resolver));
@@ -177,7 +178,7 @@ fn challenge(name: &str, proof: &str) -> Result<Arc<ServerConfig>, BoxError> {
 /// Reads certificates and key from a folder: [`OPERATORS`], `authority.pem`, `node.pem` and `node.key`.
 pub(crate) fn server(folder: &Path) -> Result<Arc<ServerConfig>, TlsError> {
     let read = |name: &str| std::fs::read(folder.join(name));
-    let provider = Arc::new(ring::default_provider());
+    let provider = Arc::new(default_provider());
     let mut authority = RootCertStore::empty();
     for certificate in CertificateDer::pem_slice_iter(&read(OPERATORS)?) {
         authority.add(certificate?)?;
@@ -212,7 +213,7 @@ mod tests {
         assert!(Validity::of(pem.reveal()).is_some());
         let mut roots = RootCertStore::empty();
         roots.add(made.cert.der().clone()).unwrap();
-        let client = rustls::ClientConfig::builder_with_provider(ring::default_provider().into());
+        let client = rustls::ClientConfig::builder_with_provider(default_provider().into());
         let client = client.with_safe_default_protocol_versions().unwrap();
         let client = Arc::new(client.with_root_certificates(roots).with_no_client_auth());
         let tls = Tls::new(named(&pem).unwrap(), Some("cloud.test".into()));

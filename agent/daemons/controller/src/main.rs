@@ -14,9 +14,6 @@ fn main() -> ExitCode {
             return NO_SETTINGS.into();
         }
     };
-    // Several cryptography providers are linked, so rustls needs an explicit choice. This fails only if a provider is
-    // already set.
-    let _ = rustls::crypto::ring::default_provider().install_default();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     match runtime.map(|runtime| runtime.block_on(trilith_controller::run(settings))) {
         Ok(Ok(())) => ExitCode::SUCCESS,

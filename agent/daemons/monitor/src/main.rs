@@ -35,8 +35,6 @@ fn main() -> ExitCode {
         return snmp::serve().map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
     }
     trilith_host::log::start("trilith-monitor");
-    // Several cryptography providers are linked, so rustls needs an explicit choice. This fails only if one is set already.
-    let _ = rustls::crypto::ring::default_provider().install_default();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let result = runtime.context("cannot start").and_then(|runtime| {
         let result = runtime.block_on(run());

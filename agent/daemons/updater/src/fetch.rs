@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
-use ring::digest::{Context, SHA256};
+use aws_lc_rs::digest::{Context, SHA256};
 use trilith_core::lifecycle::release::{Part, Way, cheapest};
 use trilith_core::types::names::{RootHash, Sha256, hex};
 

@@ -8,14 +8,14 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use authenticode::AuthenticodeSignature;
+use aws_lc_rs::digest::{Context, SHA256, digest};
+use aws_lc_rs::signature::{RSA_PKCS1_2048_8192_SHA256, UnparsedPublicKey};
 use cms::cert::CertificateChoices;
 use cms::cert::x509::Certificate;
 use cms::cert::x509::der::asn1::OctetString;
 use cms::cert::x509::der::{Encode as _, Reader as _, SliceReader};
 use cms::content_info::ContentInfo;
 use cms::signed_data::{SignedData, SignerIdentifier};
-use ring::digest::{Context, SHA256, digest};
-use ring::signature::{RSA_PKCS1_2048_8192_SHA256, UnparsedPublicKey};
 use trilith_core::lifecycle::efi::signatures::Database;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer as _;

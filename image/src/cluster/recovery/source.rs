@@ -108,8 +108,6 @@ pub(super) fn from_target(store: &dyn Store, code: &Code) -> Result<Content> {
 
 /// Asks one node, and then all that should have a kit: the first may have missed a change, or hide it.
 pub(super) async fn from_nodes(node: &str, code: &Code) -> Result<Content> {
-    // Without a default provider, reqwest would panic. An error means that there is one already.
-    let _present = rustls::crypto::ring::default_provider().install_default();
     // The cluster's authority is inside the kit, and the request has no secret.
     let client = Client::builder().tls_danger_accept_invalid_certs(true).https_only(true);
     let client = client.no_proxy().connect_timeout(CONNECT).timeout(ANSWER).build()?;

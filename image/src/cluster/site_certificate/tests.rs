@@ -70,10 +70,13 @@ fn wrong_files_are_refused_with_the_reason() {
     let with_key = |key: &str| KeyPair { key: key.to_owned().into(), ..right.clone() };
     let root = site.secrets.authority.current.clone();
     let edwards = rcgen::KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap().serialize_der();
+    let p521 =
+        rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P521_SHA512).unwrap().serialize_der();
     for (pair, reason) in [
         (KeyPair { key: right.key.clone(), ..root.clone() }, "an authority's certificate"),
         (root, "that of an authority"),
         (with_key(&pem("PRIVATE KEY", &edwards).unwrap()), "unsupported type"),
+        (with_key(&pem("PRIVATE KEY", &p521).unwrap()), "unsupported type"),
         (site.issue("example.net", NOW), "is not for cloud.example.net"),
         (site.issue("cloud.example.net", NOW - Duration::days(3650)), "expired on"),
         (site.issue("cloud.example.net", NOW + Duration::days(3)), "not valid yet"),

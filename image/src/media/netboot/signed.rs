@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use futures_util::TryStreamExt as _;
-use sha2::{Digest as _, Sha256};
 use tempfile::TempDir;
 use tough::schema::Hashes;
 use tough::{ExpirationEnforcement, IntoVec as _, Repository, RepositoryLoader, TargetName};
@@ -77,7 +76,7 @@ async fn read(
 async fn load(folder: &Path, trust: Option<&names::Sha256>) -> Result<Repository> {
     let path = folder.join("metadata/1.root.json");
     let root = fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
-    let found = hex(&Sha256::digest(&root));
+    let found = names::sha256_hex(&root);
     ensure!(
         trust.is_none_or(|trust| trust.as_str() == found),
         "the SHA-256 of its first root is {found}, and `update.trust` in the cluster file has another one"
@@ -105,7 +104,7 @@ async fn whole(repository: &Repository, part: &Part) -> Result<Vec<u8>> {
     let packed = content(repository, name).await?;
     let unpacked = zstd::decode_all(packed.as_slice());
     let unpacked = unpacked.with_context(|| format!("cannot unpack {name}"))?;
-    let same = hex(&Sha256::digest(&unpacked)) == part.sha256.as_str();
+    let same = names::sha256_hex(&unpacked) == part.sha256.as_str();
     ensure!(same, "{name} does not match the manifest");
     Ok(unpacked)
 }

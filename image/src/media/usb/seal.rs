@@ -4,18 +4,18 @@
 
 use std::io::Write as _;
 
-use aes::Aes128;
 use age::secrecy::ExposeSecret as _;
 use age::x25519::Identity;
 use age::{Encryptor, Recipient};
 use anyhow::{Context as _, Result, anyhow};
+use aws_lc_rs::agreement::{ECDH_P256, EphemeralPrivateKey, UnparsedPublicKey, agree_ephemeral};
+use aws_lc_rs::cipher::{AES_128, EncryptingKey, EncryptionContext, UnboundCipherKey};
+use aws_lc_rs::error::Unspecified;
+use aws_lc_rs::iv::FixedLength;
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::{digest, hmac};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use cfb_mode::Encryptor as Cfb;
-use cfb_mode::cipher::{AsyncStreamCipher as _, KeyIvInit as _};
-use ring::agreement::{ECDH_P256, EphemeralPrivateKey, UnparsedPublicKey, agree_ephemeral};
-use ring::rand::SystemRandom;
-use ring::{digest, hmac};
 use trilith_core::config::cluster_file::Node;
 use trilith_core::config::sealed_bundle::Sealed;
 use trilith_core::types::names::EndorsementKey;
@@ -105,9 +105,11 @@ impl Object {
         let name = self.name();
         let key = derive(&seed, "STORAGE", &name, 128);
         let mut content = sized(&self.sensitive);
-        let zero = [0; 16];
-        let cipher = Cfb::<Aes128>::new_from_slices(&key, &zero).context("AES key")?;
-        cipher.encrypt(&mut content);
+        let zero = EncryptionContext::Iv128(FixedLength::from([0_u8; 16]));
+        UnboundCipherKey::new(&AES_128, &key)
+            .and_then(EncryptingKey::cfb128)
+            .and_then(|cipher| cipher.less_safe_encrypt(&mut content, zero))
+            .context("cannot encrypt with AES")?;
         let key = hmac::Key::new(hmac::HMAC_SHA256, &derive(&seed, "INTEGRITY", &[], 256));
         let integrity = hmac::sign(&key, &[&content[..], &name].concat());
         let duplicate = sized(&[&sized(integrity.as_ref())[..], &content].concat());
@@ -124,10 +126,10 @@ fn agree(endorsement: &[u8]) -> Result<(Vec<u8>, Vec<u8>)> {
     let (x, y) = coordinates(public.as_ref())?;
     let (x_endorsement, _) = coordinates(endorsement)?;
     let theirs = UnparsedPublicKey::new(&ECDH_P256, endorsement);
-    let seed = agree_ephemeral(own, &theirs, |shared| {
+    let seed = agree_ephemeral(own, theirs, Unspecified, |shared| {
         // `KDFe`; one round gives enough bytes.
         let bytes: [&[u8]; 5] = [&1_u32.to_be_bytes(), shared, b"DUPLICATE\0", x, x_endorsement];
-        sha256(&bytes)
+        Ok(sha256(&bytes))
     });
     let point = sized(&[sized(x), sized(y)].concat());
     Ok((seed.map_err(failed)?, point))

@@ -1,11 +1,9 @@
-use sha2::{Digest as _, Sha256};
-
 use super::*;
 
 /// Returns random-looking bytes, which are different for each `number`.
 fn noise(number: u64, size: usize) -> Vec<u8> {
     let words = (0..size.div_ceil(32) as u64)
-        .map(|at| Sha256::digest([number, at].map(u64::to_le_bytes).concat()));
+        .map(|at| names::sha256_bytes(&[number, at].map(u64::to_le_bytes).concat()));
     let mut bytes: Vec<u8> = words.flatten().collect();
     bytes.truncate(size);
     bytes
@@ -17,7 +15,7 @@ fn apply(old: &[u8], pieces: &[Piece], delta: &[u8]) -> Vec<u8> {
     for piece in pieces {
         let (frame, behind) = rest.split_at(usize::try_from(piece.size).unwrap());
         rest = behind;
-        assert_eq!(hex(&Sha256::digest(frame)), piece.sha256.as_str());
+        assert_eq!(names::sha256_hex(frame), piece.sha256.as_str());
         assert!(piece.makes <= PIECE && piece.reads <= REFERENCE);
         let prefix =
             &old[usize::try_from(piece.from).unwrap()..][..usize::try_from(piece.reads).unwrap()];
@@ -89,7 +87,7 @@ fn deltas_of_equal_and_empty_parts_are_small() {
 fn a_piece_refers_to_the_range_that_has_its_blocks() {
     const MIB: usize = 1 << 20;
     let mut old = vec![0; 170 * MIB];
-    ring::rand::SecureRandom::fill(&ring::rand::SystemRandom::new(), &mut old).unwrap();
+    aws_lc_rs::rand::fill(&mut old).unwrap();
     let new = [&old[140 * MIB..], &old[..20 * MIB + 77]].concat();
     let (pieces, delta) = delta_of(&old, &new);
     assert_eq!(pieces.len(), 2);

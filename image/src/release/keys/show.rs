@@ -4,8 +4,8 @@ use std::fmt::Write as _;
 
 use anyhow::{Context as _, anyhow};
 use clap::Args;
-use sha2::{Digest as _, Sha256};
 use tough::schema::RoleType;
+use trilith_core::types::names::sha256_hex;
 
 use super::Folders;
 use super::tuf::Roots;
@@ -29,7 +29,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<Exit> {
         let pem = std::fs::read_to_string(&path);
         let pem = pem.with_context(|| format!("cannot read {}", path.display()))?;
         for certificate in certificates(&pem)? {
-            writeln!(text, "{name}: SHA-256 {}", crate::build::hex(&Sha256::digest(certificate)))?;
+            writeln!(text, "{name}: SHA-256 {}", sha256_hex(&certificate))?;
         }
     }
     for role in [RoleType::Root, RoleType::Targets, RoleType::Snapshot, RoleType::Timestamp] {

@@ -11,7 +11,6 @@ use anyhow::{Context as _, anyhow, ensure};
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::Ed25519KeyPair;
 use jiff::{SignedDuration, Timestamp};
-use sha2::{Digest as _, Sha256};
 use tough::async_trait;
 use tough::editor::signed::SignedRole;
 use tough::key_source::KeySource;
@@ -130,7 +129,7 @@ pub(crate) struct Roots {
 
 /// Returns the value of `update.trust` for a first root.
 pub(crate) fn trust(first: &[u8]) -> String {
-    names::hex(&Sha256::digest(first))
+    names::sha256_hex(first)
 }
 
 impl Roots {

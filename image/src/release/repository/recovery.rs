@@ -1,7 +1,7 @@
 //! Replaces a lost folder of releases by the part of it that a coordinator has.
 
 use anyhow::{Context as _, Result, ensure};
-use sha2::{Digest as _, Sha256};
+use trilith_core::types::names::sha256_bytes;
 
 use super::{DESCRIPTIONS, Published, Repository, put};
 use crate::build::hex;
@@ -29,7 +29,7 @@ impl Repository {
             ensure!(!name.raw().contains('/'), "the target {} is not a file name", name.raw());
             let path = format!("targets/{}.{}", hex(&target.hashes.sha256), name.raw());
             let Some(content) = fetch(&path)? else { continue };
-            let is_intact = Sha256::digest(&content)[..] == target.hashes.sha256[..];
+            let is_intact = sha256_bytes(&content)[..] == target.hashes.sha256[..];
             ensure!(is_intact, "{path} was changed after it was signed");
             put(&self.folder.join(path), &content)?;
             copy.targets.signed.targets.insert(name, target);

@@ -99,7 +99,7 @@ impl World {
         let root = fs::read(self.at("keys/roots/1.root.json")).unwrap();
         let update = Update {
             source: source.to_owned().try_into().unwrap(),
-            trust: hex(&Sha256::digest(&root)).try_into().unwrap(),
+            trust: hex(&sha256_bytes(&root)).try_into().unwrap(),
             channel: channel.clone(),
             window: None,
             trial: Update::TRIAL,

@@ -8,6 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use aws_lc_rs::digest::{Context, SHA256};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use http_body_util::StreamBody;
@@ -15,7 +16,6 @@ use hyper::StatusCode;
 use hyper::body::{Bytes, Frame};
 use nix::errno::Errno;
 use nix::unistd::{Whence, lseek};
-use ring::digest::{Context, SHA256};
 use serde::de::DeserializeOwned;
 use trilith_core::cluster::vms::extents::{self, BLOCK, LONGEST};
 use trilith_core::cluster::vms::image_file::Kind;

@@ -8,10 +8,10 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use aws_lc_rs::digest::{Context as Hasher, SHA256, SHA512};
 use clap::Args;
 use hyper::body::{Body, Bytes, Frame, SizeHint};
 use reqwest::Client;
-use sha2::{Digest as _, Sha256, Sha512};
 use url::Url;
 
 use super::disk::Beside;
@@ -42,7 +42,8 @@ impl Checksum {
     /// Compares a file with the expected digest. Returns its SHA-256.
     pub(super) fn verify(&self, part: &Part, progress: Progress) -> Result<[u8; 32]> {
         let (mut file, size) = (part.reader(0)?.into_inner(), part.size);
-        let (mut sha256, mut sha512) = (Sha256::new(), Sha512::new());
+        let mut sha256 = Hasher::new(&SHA256);
+        let mut sha512 = Hasher::new(&SHA512);
         let (mut read, mut piece) = (progress.bytes("checking", size), vec![0; PIECE]);
         let mut left = size;
         while left > 0 {
@@ -54,8 +55,8 @@ impl Checksum {
             read.add(count);
             left -= count as u64;
         }
-        let sha256: [u8; 32] = sha256.finalize().into();
-        let found = [(&self.sha256, hex(&sha256)), (&self.sha512, hex(&sha512.finalize()))];
+        let sha256: [u8; 32] = sha256.finish().as_ref().try_into()?;
+        let found = [(&self.sha256, hex(&sha256)), (&self.sha512, hex(sha512.finish().as_ref()))];
         for (expected, found) in found {
             if expected.as_ref().is_some_and(|expected| *expected != found) {
                 bail!("the file is damaged, or another one: its digest is {found}");
@@ -177,8 +178,6 @@ async fn download(
     mut store: impl FnMut(&[u8]) -> Result<()>,
 ) -> Result<()> {
     let url: Url = from.parse()?;
-    // Without a default provider, reqwest would panic. An error means that there is one already.
-    let _present = rustls::crypto::ring::default_provider().install_default();
     let client = Client::builder().connect_timeout(SILENCE).read_timeout(SILENCE);
     // A redirect must not lose the encryption.
     let client = client.https_only(url.scheme() == "https").user_agent("trilith").build()?;
@@ -205,6 +204,8 @@ fn digest<const DIGITS: usize>(text: &str) -> Result<String, String> {
 
 #[cfg(test)]
 mod tests {
+    use trilith_core::types::names::sha256_hex;
+
     use http_body_util::BodyExt as _;
 
     use super::*;
@@ -225,7 +226,7 @@ mod tests {
         let scratch = Scratch::new().unwrap();
         let file = scratch.store(b"a".as_slice()).unwrap().path;
         let fits = ["a", "b"].map(|it| {
-            let checksum = Checksum { sha256: Some(hex(&Sha256::digest(it))), sha512: None };
+            let checksum = Checksum { sha256: Some(sha256_hex(it.as_bytes())), sha512: None };
             open(file.to_str().unwrap(), &checksum, &scratch, Progress::start()).is_ok()
         });
         assert_eq!(fits, [true, false]);

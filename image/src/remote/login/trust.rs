@@ -8,17 +8,16 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use pem_rfc7468::LineEnding;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::ring::default_provider;
+use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::version::TLS13;
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
 };
-use sha2::{Digest as _, Sha256};
 use tokio_rustls::TlsConnector;
 use trilith_core::config::secrets::Secret;
-use trilith_core::types::names::{Fingerprint, hex};
+use trilith_core::types::names::{Fingerprint, hex, sha256_bytes};
 
 use crate::remote::api::Api;
 use crate::terminal::confirmed;
@@ -92,7 +91,7 @@ impl Chain {
     /// Returns the presented authority if it has the expected fingerprint, or if the user confirms it.
     pub(super) fn confirm(&self, expected: Option<&Fingerprint>) -> Result<String> {
         let authority = self.authority()?;
-        let digest = Sha256::digest(authority);
+        let digest = sha256_bytes(authority);
         let pairs: Vec<String> = digest.iter().map(|it| format!("{it:02X}")).collect();
         let found = format!("certificate authority has the fingerprint {}", pairs.join(":"));
         if let Some(expected) = expected {
@@ -182,7 +181,7 @@ mod tests {
         let authority = params.self_signed(&key).unwrap().der().clone();
         let own = CertificateParams::new(["n1".to_owned()]).unwrap();
         let own = own.signed_by(&KeyPair::generate().unwrap(), &Issuer::new(params, key)).unwrap();
-        let fingerprint = hex(&Sha256::digest(&authority)).try_into().unwrap();
+        let fingerprint = hex(&sha256_bytes(&authority)).try_into().unwrap();
         let name = "n1".try_into().unwrap();
         (Chain { name, own: own.der().clone(), issuers: vec![authority] }, fingerprint)
     }

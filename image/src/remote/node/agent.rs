@@ -287,7 +287,7 @@ fn tls(credential: &Secret) -> Result<Arc<ClientConfig>> {
     for certificate in authority {
         roots.add(certificate.clone())?;
     }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let config = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&TLS13])?
         .with_root_certificates(roots);
@@ -307,7 +307,7 @@ mod tests {
     #[test]
     fn a_node_that_has_accepted_the_connection_gets_more_time() {
         let busy = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let config = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&TLS13])
             .unwrap();

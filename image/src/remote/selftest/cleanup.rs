@@ -9,7 +9,6 @@
 
 use anyhow::{Context as _, Result, ensure};
 use hyper::Method;
-use sha2::{Digest as _, Sha256};
 use trilith_core::cluster::backups::api::{BackupList, JobList, path};
 use trilith_core::cluster::backups::jobs::JobView;
 use trilith_core::cluster::backups::{Backup, BackupId};
@@ -17,12 +16,12 @@ use trilith_core::cluster::selftest::{Check, Fault, Line, Outcome, Reason, guest
 use trilith_core::cluster::vms::Image;
 use trilith_core::cluster::vms::api::{ImageList, ViewState, VmList, VmView};
 use trilith_core::cluster::vms::tasks::TaskState;
+use trilith_core::types::names::sha256_hex;
 
 use super::patience::Subject;
 use super::report::Report;
 use super::services::Target;
 use super::{STEP, until};
-use crate::build::hex;
 use crate::remote::api::{Api, Refusal, is_missing};
 
 /// Removes the objects of one run, or of all, and adds the lines for that.
@@ -51,7 +50,7 @@ fn vms(api: &mut Api, is_meant: impl Fn(&str) -> bool) -> Result<Vec<VmView>> {
 /// Their images.
 fn images(api: &mut Api, is_meant: impl Fn(&str) -> bool) -> Result<Vec<Image>> {
     let ImageList { mut images, .. } = api.get("/v1/images")?;
-    let hash = hex(&Sha256::digest(guest::disk()));
+    let hash = sha256_hex(&guest::disk());
     images.retain(|it| {
         guest::run_in(it.name.as_str()).is_some_and(&is_meant) && it.sha256.to_string() == hash
     });

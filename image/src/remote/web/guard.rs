@@ -7,7 +7,7 @@ use std::sync::{Mutex, PoisonError};
 
 use hyper::header::{AUTHORIZATION, COOKIE, HOST, ORIGIN, SEC_WEBSOCKET_PROTOCOL};
 use hyper::{Method, Request, StatusCode};
-use sha2::{Digest as _, Sha256};
+use trilith_core::types::names::sha256_bytes;
 use trilith_http::browser::is_foreign;
 use uuid::Uuid;
 
@@ -105,7 +105,7 @@ fn secret() -> String {
 }
 
 fn digest(secret: &str) -> [u8; 32] {
-    Sha256::digest(secret).into()
+    sha256_bytes(secret.as_bytes())
 }
 
 #[cfg(test)]

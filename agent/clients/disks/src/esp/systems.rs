@@ -9,7 +9,7 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
-use ring::digest::{Context, SHA256};
+use aws_lc_rs::digest::{Context, SHA256};
 use trilith_core::lifecycle::boot::Name;
 use trilith_core::lifecycle::update::{Place, System};
 use trilith_core::types::names::{RootHash, Sha256, hex};

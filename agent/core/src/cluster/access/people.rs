@@ -3,8 +3,8 @@
 //! Each use of a code or an invitation replaces the record of its person at a known version. So only one coordinator
 //! can accept it.
 
+use aws_lc_rs::constant_time::verify_slices_are_equal;
 use serde::{Deserialize, Serialize};
-use subtle::ConstantTimeEq as _;
 
 use self::api::{InviteUser, UserState, UserView};
 use super::origins::{Grant, Origin};
@@ -89,7 +89,7 @@ pub struct PasswordHash {
 impl PasswordHash {
     /// Whether this is its result. The time of the comparison does not depend on the digits.
     pub fn is(&self, digest: &Secret) -> bool {
-        self.digest.reveal().as_bytes().ct_eq(digest.reveal().as_bytes()).into()
+        verify_slices_are_equal(self.digest.reveal().as_bytes(), digest.reveal().as_bytes()).is_ok()
     }
 }
 

@@ -2,8 +2,8 @@
 //!
 //! They are a kind of record of their own, because older releases would accept a token whose person is deleted.
 
+use aws_lc_rs::constant_time::verify_slices_are_equal;
 use serde::{Deserialize, Serialize};
-use subtle::ConstantTimeEq as _;
 
 use super::Role;
 use super::origins::{lease_end, tagged};
@@ -149,7 +149,7 @@ pub fn id(text: &str) -> Option<&str> {
 /// The sign-in with this text. It may have ended.
 pub fn find<'a>(records: &'a Snapshot, text: &str) -> Option<&'a SignIn> {
     let found = &records.sign_ins.get(id(text)?)?.value;
-    bool::from(found.sha256.as_bytes().ct_eq(hash(text).as_bytes())).then_some(found)
+    verify_slices_are_equal(found.sha256.as_bytes(), hash(text).as_bytes()).is_ok().then_some(found)
 }
 
 /// Adds a sign-in. Removes those that have ended, and the oldest ones beyond the limits.

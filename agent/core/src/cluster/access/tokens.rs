@@ -3,8 +3,8 @@
 //! The text of a token is `trl_NAME_SECRET`. The secret has 256 random bits, which is too much
 //! to guess. So the record needs no slow hash of it, and the server does not count wrong tokens.
 
+use aws_lc_rs::constant_time::verify_slices_are_equal;
 use serde::{Deserialize, Serialize};
-use subtle::ConstantTimeEq as _;
 use utoipa::ToSchema;
 
 use super::Role;
@@ -129,7 +129,7 @@ impl Token {
 
     /// Whether this is the text of the token. The time of the comparison does not depend on the text.
     pub fn is(&self, text: &str) -> bool {
-        self.sha256.as_bytes().ct_eq(hash(text).as_bytes()).into()
+        verify_slices_are_equal(self.sha256.as_bytes(), hash(text).as_bytes()).is_ok()
     }
 
     /// The time from which it is refused, in seconds since 1970-01-01 UTC.

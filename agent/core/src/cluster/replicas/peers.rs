@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use aws_lc_rs::constant_time::verify_slices_are_equal;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use serde::{Deserialize, Serialize};
-use subtle::ConstantTimeEq as _;
 use utoipa::ToSchema;
 
 use crate::cluster::vms::FORMAT;
@@ -139,9 +139,9 @@ impl Peer {
     /// Whether this is the secret of its valid invitation.
     pub fn is_invited(&self, secret: &Secret, now: u64) -> bool {
         let given = fingerprint(secret.reveal().as_bytes());
-        self.invitation
-            .as_ref()
-            .is_some_and(|(own, end)| now < *end && own.as_bytes().ct_eq(given.as_bytes()).into())
+        self.invitation.as_ref().is_some_and(|(own, end)| {
+            now < *end && verify_slices_are_equal(own.as_bytes(), given.as_bytes()).is_ok()
+        })
     }
 
     /// The coordinator that should work for it, among those that answer.

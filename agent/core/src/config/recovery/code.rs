@@ -3,9 +3,9 @@
 use std::fmt;
 use std::str::FromStr;
 
+use aws_lc_rs::digest::{SHA256, digest};
+use aws_lc_rs::hmac;
 use data_encoding::{Encoding, Specification};
-use ring::digest::{SHA256, digest};
-use ring::hmac;
 use zeroize::Zeroizing;
 
 use crate::config::secrets::Secret;

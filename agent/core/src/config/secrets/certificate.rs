@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use ring::rand::SystemRandom;
-use ring::signature::{
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::signature::{
     ECDSA_P256_SHA256_ASN1, ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair as _,
     UnparsedPublicKey,
 };
@@ -117,8 +117,7 @@ fn pair(key: &Secret) -> Result<EcdsaKeyPair, CertificateError> {
     let blocks = blocks(key.reveal(), "PRIVATE KEY")?;
     let [block] = blocks.as_slice() else { return Err(CertificateError::Several) };
     let curve = &ECDSA_P256_SHA256_ASN1_SIGNING;
-    EcdsaKeyPair::from_pkcs8(curve, &block.contents, &SystemRandom::new())
-        .map_err(|_| CertificateError::NotKey)
+    EcdsaKeyPair::from_pkcs8(curve, &block.contents).map_err(|_| CertificateError::NotKey)
 }
 
 /// The time before the expiry at which the warning begins, in seconds. `trilith cluster bundle` renews certificates

@@ -6,7 +6,7 @@
 
 use std::io::{self, Read};
 
-use ring::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
+use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
 
 /// The superblock at the beginning of a hash partition, as far as it is needed (cryptsetup, lib/verity/verity.c).
 #[derive(Debug, Clone, PartialEq, Eq)]

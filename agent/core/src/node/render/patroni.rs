@@ -5,10 +5,10 @@
 //! cluster and a SCRAM password; on the node itself, only the user `postgres` and root can connect through the Unix
 //! socket.
 
+use aws_lc_rs::digest::{Context, SHA256};
+use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use ring::digest::{Context, SHA256};
-use ring::hmac;
 use serde_json::{Value, json};
 
 use super::tls::{self, Names};

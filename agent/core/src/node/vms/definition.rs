@@ -3,7 +3,7 @@
 //! It is the same on every node except for the link of the upstream network, so a VM can move to every node whose link
 //! has the same name. The monitors of Ceph are found through the node's `ceph.conf`.
 
-use ring::digest::{SHA256, digest};
+use aws_lc_rs::digest::{SHA256, digest};
 use roxmltree::Document;
 
 use super::board::{Board, Uefi, is_revised};

@@ -1,6 +1,6 @@
 //! The values by which an OS identifies its machine: SMBIOS, and the generation ID.
 
-use ring::digest::{SHA256, digest};
+use aws_lc_rs::digest::{SHA256, digest};
 
 use super::definition::escaped;
 use crate::types::names::{VmId, hex};

@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Write as _};
 
-use ring::digest::{SHA256, digest};
+use aws_lc_rs::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
 use super::{BadValue, require, text_value};
@@ -28,6 +28,13 @@ pub fn hex(bytes: &[u8]) -> String {
         let _ = write!(text, "{byte:02x}");
         text
     })
+}
+
+/// The SHA-256 digest of `data`.
+pub fn sha256_bytes(data: &[u8]) -> [u8; 32] {
+    let mut bytes = [0; 32];
+    bytes.copy_from_slice(digest(&SHA256, data).as_ref());
+    bytes
 }
 
 /// The SHA-256 digest of `data` in hex digits.

@@ -6,7 +6,8 @@ use std::io;
 use std::sync::Arc;
 
 use rustls::client::Resumption;
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::CryptoProvider;
+use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::pem::{self, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::server::{NoServerSessionStorage, VerifierBuilderError, WebPkiClientVerifier};
@@ -43,7 +44,7 @@ impl Parts {
         }
         let certificates = CertificateDer::pem_slice_iter(identity.certificate.as_bytes());
         Ok(Self {
-            provider: Arc::new(ring::default_provider()),
+            provider: Arc::new(default_provider()),
             authority: Arc::new(authority),
             certificates: certificates.collect::<Result<_, _>>()?,
             key: PrivateKeyDer::from_pem_slice(identity.key.reveal().as_bytes())?,

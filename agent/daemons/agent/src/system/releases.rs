@@ -6,8 +6,8 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use aws_lc_rs::digest::{Context, SHA256};
 use nix::sys::statvfs::statvfs;
-use ring::digest::{Context, SHA256};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use trilith_core::lifecycle::update::fixes::Fixes;
@@ -220,7 +220,7 @@ mod tests {
     use super::*;
 
     fn digest(content: &str) -> Sha256 {
-        hex(ring::digest::digest(&SHA256, content.as_bytes()).as_ref()).try_into().unwrap()
+        hex(aws_lc_rs::digest::digest(&SHA256, content.as_bytes()).as_ref()).try_into().unwrap()
     }
 
     fn listing(version: u64, content: &str) -> Listing {

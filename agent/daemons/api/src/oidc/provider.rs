@@ -1,12 +1,12 @@
 //! The code flow with PKCE (RFC 7636), from discovery to the role of the person.
 
+use aws_lc_rs::digest::{SHA256, digest};
 use axum::http::StatusCode;
 use axum::http::header::{ACCEPT, CONTENT_TYPE};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use form_urlencoded::{Serializer, byte_serialize};
 use reqwest::{Client, RequestBuilder, Url};
-use ring::digest::{SHA256, digest};
 use serde_json::Value;
 use trilith_core::cluster::access::Role;
 use trilith_core::cluster::access::oidc::{Finish, Started};

@@ -2,14 +2,14 @@ use std::collections::BTreeMap;
 use std::future::{pending, ready};
 use std::sync::{Arc, Mutex};
 
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING as ES256, EcdsaKeyPair, KeyPair as _};
 use axum::extract::State;
 use axum::http::{HeaderMap, Uri};
 use axum::{Json, Router};
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use futures_util::FutureExt as _;
-use ring::rand::SystemRandom;
-use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING as ES256, EcdsaKeyPair, KeyPair as _};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use trilith_core::cluster::access::Role;
@@ -97,7 +97,7 @@ impl Site {
         let encode = |bytes: &[u8]| URL_SAFE_NO_PAD.encode(bytes);
         let random = SystemRandom::new();
         let private = EcdsaKeyPair::generate_pkcs8(&ES256, &random).unwrap();
-        let pair = EcdsaKeyPair::from_pkcs8(&ES256, private.as_ref(), &random).unwrap();
+        let pair = EcdsaKeyPair::from_pkcs8(&ES256, private.as_ref()).unwrap();
         let (x, y) = pair.public_key().as_ref()[1..].split_at(32);
         let key = json!({"kty": "EC", "crv": "P-256", "x": encode(x), "y": encode(y)});
         self.set("/keys", json!({"keys": [{"kty": "unknown"}, key]}));

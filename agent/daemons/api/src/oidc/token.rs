@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use aws_lc_rs::signature::{self, RsaParameters, RsaPublicKeyComponents};
+use aws_lc_rs::signature::{UnparsedPublicKey, VerificationAlgorithm};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use ring::signature::{self, RsaParameters, RsaPublicKeyComponents};
-use ring::signature::{UnparsedPublicKey, VerificationAlgorithm};
 use serde_json::Value;
 
 /// The seconds by which the clocks of the provider and of this node may differ.

@@ -1,6 +1,6 @@
 //! Computes the SHA-256 of a raw disk from its [`extents`].
 
-use ring::digest::{Context, SHA256};
+use aws_lc_rs::digest::{Context, SHA256};
 use tokio::task::yield_now;
 use trilith_core::cluster::vms::extents::{self, BLOCK, HEADER};
 use trilith_core::types::names::hex;
@@ -80,7 +80,7 @@ mod tests {
         for length in [1, 7, 1000] {
             assert_eq!(
                 in_pieces(&stream, length).await,
-                hex(ring::digest::digest(&SHA256, &raw).as_ref())
+                hex(aws_lc_rs::digest::digest(&SHA256, &raw).as_ref())
             );
         }
     }

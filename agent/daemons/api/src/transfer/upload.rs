@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
+use aws_lc_rs::digest::{Context, SHA256};
 use axum::body::{Body, Bytes};
 use axum::http::header::CONTENT_LENGTH;
 use axum::http::{HeaderMap, StatusCode};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use http_body_util::BodyExt as _;
-use ring::digest::{Context, SHA256};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 use trilith_core::cluster::vms::image_file::{self, Format, HEAD, Tables};

@@ -8,7 +8,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
-use ring::digest::{Context, SHA256};
+use aws_lc_rs::digest::{Context, SHA256};
 use trilith_core::lifecycle::release::{Delta, Inside, PIECE, Part, Piece, REFERENCE, frames};
 use trilith_core::types::names::{Sha256, sha256_hex};
 use zstd::zstd_safe::{DCtx, get_error_name};

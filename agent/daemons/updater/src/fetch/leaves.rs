@@ -2,7 +2,7 @@
 //! itself is verified before.
 
 use anyhow::Result;
-use ring::digest::{Context, Digest, SHA256, SHA256_OUTPUT_LEN};
+use aws_lc_rs::digest::{Context, Digest, SHA256, SHA256_OUTPUT_LEN};
 
 use super::Place;
 use crate::source::Bad;

@@ -5,7 +5,7 @@ use std::fs;
 use std::io::Write as _;
 
 use anyhow::bail;
-use ring::digest::digest;
+use aws_lc_rs::digest::digest;
 use tempfile::TempDir;
 use trilith_core::lifecycle::release::{
     Base, Chunks, Delta, Download, Inside, PIECE, Piece, REFERENCE,

@@ -3,7 +3,7 @@
 //! the download, and an interrupted download begins again.
 
 use anyhow::Result;
-use ring::digest::{Context, SHA256};
+use aws_lc_rs::digest::{Context, SHA256};
 use trilith_core::lifecycle::release::{Download, Part};
 
 use super::unpack::Unpack;

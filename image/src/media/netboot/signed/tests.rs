@@ -50,7 +50,7 @@ fn release(folder: &Path, version: &str) {
     };
     let part = |ending: &str| {
         let content = format!("{ending} of {version}");
-        let sha256 = hex(&Sha256::digest(&content)).try_into().unwrap();
+        let sha256 = names::sha256_hex(content.as_bytes()).try_into().unwrap();
         let whole =
             put(&format!("{ending}.zst"), &zstd::encode_all(content.as_bytes(), 1).unwrap());
         Part { size: content.len() as u64, sha256, whole, chunks: None, deltas: Vec::new() }
@@ -102,7 +102,7 @@ impl World {
             Ok(signed.copy_targets(made.path(), &targets, PathExists::Fail).await?)
         };
         block_on(signing).unwrap();
-        let trust = hex(&Sha256::digest(&root)).try_into().unwrap();
+        let trust = names::sha256_hex(&root).try_into().unwrap();
         Self { folder, trust }
     }
 

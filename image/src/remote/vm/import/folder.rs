@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use ring::digest::{self, Algorithm, Context};
+use aws_lc_rs::digest::{self, Algorithm, Context};
 
 use super::model::{Drive, Form};
 use super::{is_descriptor, text};

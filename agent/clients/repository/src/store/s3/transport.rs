@@ -31,8 +31,6 @@ pub(super) struct Transport {
 
 impl Transport {
     pub(super) fn new(authority: Option<&str>, patience: Duration) -> Result<Self> {
-        // Without a default provider, reqwest would panic. An error means that there is one already.
-        let _present = rustls::crypto::ring::default_provider().install_default();
         let mut client = Client::builder().no_proxy().redirect(redirect::Policy::none());
         if let Some(text) = authority {
             let all = Certificate::from_pem_bundle(text.as_bytes()).unwrap_or_default();

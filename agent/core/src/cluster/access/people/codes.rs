@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use aws_lc_rs::constant_time::verify_slices_are_equal;
+use aws_lc_rs::hmac;
 use data_encoding::BASE32_NOPAD;
-use ring::hmac;
-use subtle::ConstantTimeEq as _;
 
 use crate::cluster::access::tokens::hash;
 use crate::config::secrets::Secret;
@@ -35,7 +35,7 @@ pub fn code(key: &str, step: u64) -> Option<String> {
 /// The step of a code, if that is the present one or next to it. `now` is in seconds since 1970-01-01 UTC.
 pub fn step(key: &str, given: &str, now: u64) -> Option<u64> {
     let (given, present) = (plain(given), now / PERIOD);
-    let is_given = |it: String| bool::from(it.as_bytes().ct_eq(given.as_bytes()));
+    let is_given = |it: String| verify_slices_are_equal(it.as_bytes(), given.as_bytes()).is_ok();
     (present.saturating_sub(1)..=present + 1).rfind(|it| code(key, *it).is_some_and(is_given))
 }
 

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use ring::rand::{SecureRandom as _, SystemRandom};
+use aws_lc_rs::rand::{SecureRandom as _, SystemRandom};
 use trilith_core::config::secrets::Secret;
 use trilith_core::node::patroni::{Account, Answer, Desired, Server, scram};
 use trilith_core::node::render::patroni::{PROGRAMS, RUNTIME};

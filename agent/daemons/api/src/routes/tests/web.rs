@@ -24,7 +24,8 @@ async fn answer_with(port: u16, request: Builder, body: Body) -> Response {
 
 /// The routes with the layer for browsers. Other nodes are at this port.
 pub(super) fn layered(api: Shared, port: u16) -> Router {
-    let tls = ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
+    let tls =
+        ClientConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into());
     let tls = tls.with_safe_default_protocol_versions().unwrap();
     let tls = tls.with_root_certificates(RootCertStore::empty()).with_no_client_auth();
     let files = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../web/src");

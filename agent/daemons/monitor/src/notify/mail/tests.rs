@@ -54,7 +54,6 @@ async fn a_wrong_password_is_told_from_other_failures() {
 
 #[tokio::test]
 async fn a_server_without_passwords_gets_a_token() {
-    let _ = rustls::crypto::ring::default_provider().install_default();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/token", listener.local_addr().unwrap());
     let tokens = tokio::spawn(async move {

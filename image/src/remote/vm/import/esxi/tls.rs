@@ -4,11 +4,11 @@ use std::sync::{Arc, OnceLock};
 
 use anyhow::{Result, bail};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::ring::default_provider;
+use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::version::{TLS12, TLS13};
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
-use sha2::{Digest as _, Sha256};
+use trilith_core::types::names::sha256_bytes;
 
 /// The verifier. Without a fingerprint, it refuses every certificate.
 #[derive(Debug)]
@@ -59,7 +59,7 @@ impl ServerCertVerifier for Pinned {
         _now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let pairs: Vec<String> =
-            Sha256::digest(end_entity).iter().map(|it| format!("{it:02X}")).collect();
+            sha256_bytes(end_entity).iter().map(|it| format!("{it:02X}")).collect();
         if self.expected == Some(pairs.concat()) {
             return Ok(ServerCertVerified::assertion());
         }

@@ -7,8 +7,8 @@ use std::path::Path;
 use std::time::UNIX_EPOCH;
 
 use anyhow::{Result, bail};
+use aws_lc_rs::digest::{SHA256, digest};
 use md5::{Digest as _, Md5};
-use ring::digest::{SHA256, digest};
 use trilith_core::cluster::vms::pools::Pool;
 
 use super::{OVF, VMX, seal, vma};
