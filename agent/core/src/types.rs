@@ -14,5 +14,6 @@ pub mod problem; // why a part of the node differs from its desired state
 pub mod pvc; // settings for clients and VMs of PVC
 pub mod status; // status of a node, the source of all that is displayed
 pub mod subject; // the trait of one thing that the agent keeps right
+pub mod utc; // times in UTC as texts
 pub mod version; // versions of releases and packages, and their order
 pub mod vms; // a VM as people describe it, and as a node runs it

@@ -3,9 +3,9 @@
 use std::env;
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
+use trilith_core::types::utc;
 use trilith_core::types::version::Version;
 
 use super::embedded;
@@ -76,7 +76,7 @@ fn development_version(epoch: u64) -> String {
 }
 
 fn date(epoch: u64) -> String {
-    humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(epoch)).to_string()
+    utc::format(epoch)
 }
 
 #[cfg(test)]

@@ -3,11 +3,11 @@
 use std::fmt::Write as _;
 use std::fs;
 use std::path::Path;
-use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result};
 use serde_json::{Value, json};
 use trilith_core::lifecycle::release::description::date_of_sources;
+use trilith_core::types::utc;
 
 use super::debian::Debian;
 
@@ -129,7 +129,7 @@ pub(crate) fn spdx(inputs: &Inputs<'_>) -> String {
         .chain(parts.iter().filter_map(|p| Some(contains(p["SPDXID"].as_str()?))))
         .collect();
     parts.insert(0, image_part(name, version, *has_site));
-    let created = humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(*epoch));
+    let created = utc::format(*epoch);
     let document = json!({
         "spdxVersion": "SPDX-2.3",
         "dataLicense": "CC0-1.0",

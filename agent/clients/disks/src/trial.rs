@@ -9,7 +9,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
-use rustix::fs::{CWD, RenameFlags, renameat_with};
+use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 use trilith_core::lifecycle::boot::Name;
 use trilith_core::lifecycle::slots::ESP;
 use trilith_core::lifecycle::update::loaders;
@@ -79,7 +79,7 @@ pub fn bless(esp: &Path, counted: &str) -> Result<()> {
     }
     let from = if path.exists() { path.clone() } else { renamed(folder, &name)? };
     let failed = || format!("cannot mark {} as proven", from.display());
-    renameat_with(CWD, &from, CWD, &proven, RenameFlags::NOREPLACE)
+    renameat2(AT_FDCWD, &from, AT_FDCWD, &proven, RenameFlags::RENAME_NOREPLACE)
         .map_err(io::Error::from)
         .with_context(failed)?;
     settle(&proven, folder)

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::time::{Duration, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 
 use super::names::{BackupName, ClusterName, DiskPath, HttpUrl, LabelKey, LabelValue};
 use super::names::{Certificates, NfsShare, NodeId, SecretName, UtcTime};
+use crate::types::utc;
 
 /// A day in seconds.
 pub const DAY: u64 = 86_400;
@@ -163,11 +163,7 @@ impl Keep {
         };
         keep(self.daily, |time| (time / DAY).to_string());
         keep(self.weekly, |time| ((time / DAY + 3) / 7).to_string());
-        keep(self.monthly, |time| {
-            // Later years than 9999 cannot be formatted.
-            let time = UNIX_EPOCH + Duration::from_secs(time.min(1 << 37));
-            humantime::format_rfc3339(time).to_string().chars().take(7).collect()
-        });
+        keep(self.monthly, |time| utc::format(time).chars().take(7).collect());
         kept
     }
 }

@@ -1,8 +1,6 @@
 //! Renders the status screen from the last data received. Pure: there are no timers, so the screen changes only when
 //! the data does.
 
-use std::time::{Duration, UNIX_EPOCH};
-
 use ratatui::Frame;
 use ratatui::layout::{Constraint, Layout, Rect};
 use ratatui::style::{Color, Modifier, Style, Stylize as _};
@@ -11,6 +9,7 @@ use ratatui::widgets::{Paragraph, Wrap};
 use trilith_core::cluster::overview::Overview;
 use trilith_core::types::status::trial::TrialReport;
 use trilith_core::types::status::{NodeStatus, State, SubjectStatus};
+use trilith_core::types::utc;
 
 use crate::keys::Action;
 
@@ -61,9 +60,7 @@ impl Cluster {
         let style = if attention.is_empty() { Style::new().fg(Color::Green) } else { bad() };
         let mut state = vec![Line::from(headline).style(style)];
         if let Some(first) = attention.first() {
-            let since = first
-                .since
-                .map(|it| humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(it)));
+            let since = first.since.map(utc::format);
             let since = since.map_or_default(|it| format!("since {it}; "));
             state.extend(
                 [format!("  {since}{}", first.consequence), format!("  try: {}", first.help)]
@@ -267,8 +264,7 @@ fn bad() -> Style {
 
 /// `11-21 11:54:02`, UTC. A duration would change without new data.
 fn moment(since: u64) -> String {
-    let at = UNIX_EPOCH.checked_add(Duration::from_secs(since)).unwrap_or(UNIX_EPOCH);
-    let text = humantime::format_rfc3339_seconds(at).to_string();
+    let text = utc::format(since);
     format!("{} UTC", text.get(5..19).unwrap_or_default().replace('T', " "))
 }
 

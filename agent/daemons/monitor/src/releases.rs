@@ -1,6 +1,6 @@
 //! Observes the age of this node's release, the last check for Debian's fixes, and the published releases.
 
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use reqwest::redirect::Policy;
@@ -10,6 +10,7 @@ use serde_json::Value;
 use tracing::info;
 use trilith_core::lifecycle::update::{fixes, source};
 use trilith_core::types::names::{Channel, Source};
+use trilith_core::types::utc;
 use trilith_core::types::version::Version;
 
 use crate::client::{Refused, SLOW, json, outside};
@@ -130,10 +131,7 @@ async fn metadata(request: impl Fn(&str) -> RequestBuilder) -> Result<[Value; 4]
 
 /// The first expiry in these metadata.
 fn expiry(metadata: &[Value]) -> Result<u64> {
-    let end = |it: &Value| {
-        let time = humantime::parse_rfc3339_weak(it["signed"]["expires"].as_str()?).ok()?;
-        time.duration_since(UNIX_EPOCH).ok()
-    };
+    let end = |it: &Value| utc::parse(it["signed"]["expires"].as_str()?);
     Ok(metadata.iter().filter_map(end).min().context("the metadata have no expiry")?.as_secs())
 }
 

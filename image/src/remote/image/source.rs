@@ -204,9 +204,8 @@ fn digest<const DIGITS: usize>(text: &str) -> Result<String, String> {
 
 #[cfg(test)]
 mod tests {
-    use trilith_core::types::names::sha256_hex;
-
     use http_body_util::BodyExt as _;
+    use trilith_core::types::names::sha256_hex;
 
     use super::*;
 

@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result};
 use trilith_core::node::diagnosis::PARTS;
 use trilith_core::node::diagnosis::disks::{self, Disk};
 use trilith_core::node::diagnosis::net::Net;
+use trilith_core::types::utc;
 
 use super::agent::Agent;
 use crate::cluster::{Cluster, vault};
@@ -42,7 +43,7 @@ pub(super) fn write(
     output: Option<&Path>,
 ) -> Result<PathBuf> {
     let now = SystemTime::now();
-    let stamp = humantime::format_rfc3339_seconds(now).to_string().replace([':', '-'], "");
+    let stamp = utc::format_system(now).replace([':', '-'], "");
     let folder = format!("{node}-{stamp}");
     let tar = tar::Builder::new(zstd::Encoder::new(Vec::new(), LEVEL)?);
     let now = now.duration_since(SystemTime::UNIX_EPOCH)?.as_secs();

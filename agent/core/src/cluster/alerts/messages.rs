@@ -1,7 +1,6 @@
 //! The messages that are due, and their texts. One message has all news for a receiver.
 
 use std::fmt::{self, Write as _};
-use std::time::{Duration, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 
@@ -10,6 +9,7 @@ use crate::cluster::overview::{Attention, Cause, Overview, Urgency};
 use crate::config::cluster_file::monitoring::Alerts;
 use crate::types::names::{ClusterName, ReceiverName};
 use crate::types::status::text::span;
+use crate::types::utc;
 
 /// The most alerts in a message. The others follow in the next one.
 const MOST: usize = 50;
@@ -175,10 +175,7 @@ impl Notice {
     pub fn details(&self) -> Vec<(&'static str, String)> {
         let Attention { id, consequence, help, related, since, .. } = &self.problem;
         let Some(since) = *since else { return Vec::new() };
-        let mut all = vec![(
-            "since",
-            humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(since)).to_string(),
-        )];
+        let mut all = vec![("since", utc::format(since))];
         if self.event == Event::Ended {
             all.push(("lasted", span(self.changed.saturating_sub(since))));
             return all;

@@ -1,13 +1,12 @@
 //! The bodies of webhooks, in the format that each service requires.
 
-use std::time::{Duration, UNIX_EPOCH};
-
 use serde_json::{Value, json};
 
 use super::DAY;
 use super::messages::{Event, Message, Notice};
 use crate::cluster::overview::Urgency;
 use crate::config::cluster_file::monitoring::HookFormat;
+use crate::types::utc;
 
 /// The seconds for which Alertmanager keeps an alert without news. This is longer than the longest `alerts.repeat`.
 const KEPT: u64 = 31 * DAY;
@@ -84,9 +83,7 @@ impl Message {
     /// Alerts for Alertmanager. Their labels identify them, so those with the other urgencies end.
     fn labelled(&self, notice: &Notice, now: u64) -> Vec<Value> {
         let (problem, event) = (&notice.problem, notice.event);
-        let time = |at| {
-            humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(at)).to_string()
-        };
+        let time = utc::format;
         let alert = |urgency: Urgency| {
             let seconds = match event {
                 Event::New | Event::Test if urgency != problem.urgency => return None,

@@ -1,9 +1,9 @@
 //! The package list and the SBOM of a build. Each root contains its own, so an upgrade needs no file that was kept elsewhere.
 
-use std::time::UNIX_EPOCH;
-
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+
+use crate::types::utc;
 
 /// The package list in a root.
 pub const PACKAGES: &str = "/usr/lib/trilith/packages.txt";
@@ -25,6 +25,5 @@ pub struct Description {
 
 /// The date of Trilith's sources in an SBOM, in seconds since 1970-01-01 UTC.
 pub fn date_of_sources(sbom: &Value) -> Option<u64> {
-    let created = humantime::parse_rfc3339(sbom["creationInfo"]["created"].as_str()?).ok()?;
-    Some(created.duration_since(UNIX_EPOCH).ok()?.as_secs())
+    Some(utc::parse(sbom["creationInfo"]["created"].as_str()?)?.as_secs())
 }

@@ -1,10 +1,11 @@
 //! Journal entries as the diagnosis reports show them.
 
 use std::fmt;
-use std::time::{Duration, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+
+use crate::types::utc;
 
 /// The fields of an entry that are used (systemd.journal-fields(7)), for `journalctl --output-fields`.
 pub const FIELDS: &str = "MESSAGE,PRIORITY,SYSLOG_IDENTIFIER,_COMM,_PID,_SYSTEMD_UNIT";
@@ -69,8 +70,7 @@ fn text(value: &Value) -> Option<String> {
 impl fmt::Display for Line {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { at, name, pid, unit: _, priority: _, text } = self;
-        let when = UNIX_EPOCH.checked_add(Duration::from_micros(*at)).unwrap_or(UNIX_EPOCH);
-        write!(f, "{} {name}", humantime::format_rfc3339_seconds(when))?;
+        write!(f, "{} {name}", utc::format(*at / 1_000_000))?;
         if let Some(pid) = pid {
             write!(f, "[{pid}]")?;
         }

@@ -1,15 +1,12 @@
 //! Explains the targets and schedules of backups.
 
-use std::time::Duration;
-
 use super::{Section, fact, list, section};
 use crate::types::backups::{Backups, Keep, Schedule, Target};
 use crate::types::names::size;
 
 /// The section about backups; `None`: there are no targets.
 pub(super) fn backups(Backups { targets, schedules }: &Backups) -> Option<Section> {
-    let every =
-        |seconds| format!("every {}", humantime::format_duration(Duration::from_secs(seconds)));
+    let every = |seconds| format!("every {}", interval(seconds));
     let mut facts = Vec::new();
     for (name, Target { location, rate, verify, from, authority, as_of }) in targets {
         let notes = [
@@ -39,4 +36,26 @@ pub(super) fn backups(Backups { targets, schedules }: &Backups) -> Option<Sectio
         ));
     }
     (!facts.is_empty()).then(|| section("backups", facts))
+}
+
+/// Formats seconds as `1day 12h`. Years and months have their mean lengths.
+fn interval(mut seconds: u64) -> String {
+    let units = [
+        (31_557_600, "year", "years"),
+        (2_630_016, "month", "months"),
+        (86_400, "day", "days"),
+        (3600, "h", "h"),
+        (60, "m", "m"),
+        (1, "s", "s"),
+    ];
+    let mut parts = Vec::new();
+    for (length, one, several) in units {
+        match seconds / length {
+            0 => {}
+            1 => parts.push(format!("1{one}")),
+            count => parts.push(format!("{count}{several}")),
+        }
+        seconds %= length;
+    }
+    if parts.is_empty() { "0s".to_owned() } else { parts.join(" ") }
 }

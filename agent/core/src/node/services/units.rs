@@ -1,7 +1,6 @@
 //! Plans the steps for units.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, UNIX_EPOCH};
 
 use super::desired::{DesiredUnit, OnChange};
 use super::limits::Limits;
@@ -11,6 +10,7 @@ use super::step::Step;
 use super::{View, files, owned, problem};
 use crate::types::names::size;
 use crate::types::subject::Plan;
+use crate::types::utc;
 
 /// Plans the stop of a unit of the agent that runs, but is not desired.
 pub(super) fn stop(view: &View<'_>, name: &UnitName, unit: &Unit) -> Option<Step> {
@@ -105,10 +105,8 @@ fn trouble(unit: &Unit, what: &str, then: &str) -> String {
         1 => ", restarted once".into(),
         n => format!(", restarted {n} times"),
     };
-    let since = unit.since.map_or_else(String::new, |since| {
-        let since = UNIX_EPOCH + Duration::from_secs(since);
-        format!(" since {}", humantime::format_rfc3339_seconds(since))
-    });
+    let since =
+        unit.since.map_or_else(String::new, |since| format!(" since {}", utc::format(since)));
     let lines = match unit.lines.as_slice() {
         [] => String::new(),
         lines => format!("; its last lines: {}", lines.join(" | ")),

@@ -1,12 +1,13 @@
 //! Names and addresses for backups.
 
 use std::net::IpAddr;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use x509_parser::pem::Pem;
 
 use super::hosts::is_label;
 use super::{nearest, require, text_value};
+use crate::types::utc;
 
 text_value! {
     /// The name of a target or a schedule of backups.
@@ -81,19 +82,27 @@ fn are_certificates(text: &str) -> bool {
 text_value! {
     /// A time in UTC, such as `2026-12-24T18:00:00Z`. A day or a minute means its beginning.
     UtcTime: "string" like "^[0-9]{4}-[0-9]{2}-[0-9]{2}",
-    |text| moment(text).map_or_else(|| text.to_owned(), |it| humantime::format_rfc3339(it).to_string()),
+    |text| moment(text).map_or_else(|| text.to_owned(), canonical),
     |text| require(moment(text).is_some(), "this is no time in UTC, such as 2026-12-24T18:00:00Z")
 }
 
 impl UtcTime {
     /// The value as a time of the system's clock.
     pub fn time(&self) -> SystemTime {
-        moment(&self.0).unwrap_or(UNIX_EPOCH)
+        UNIX_EPOCH + moment(&self.0).unwrap_or_default()
     }
 }
 
-fn moment(text: &str) -> Option<SystemTime> {
+fn canonical(since_epoch: Duration) -> String {
+    let text = utc::format(since_epoch.as_secs());
+    match since_epoch.subsec_nanos() {
+        0 => text,
+        nanos => text.replace('Z', &format!(".{nanos:09}Z")),
+    }
+}
+
+fn moment(text: &str) -> Option<Duration> {
     let whole =
         ["", ":00", "T00:00:00"].map(|rest| format!("{}{rest}", text.trim_end_matches('Z')));
-    whole.iter().find_map(|it| humantime::parse_rfc3339_weak(it).ok())
+    whole.iter().find_map(|it| utc::parse(it))
 }

@@ -5,7 +5,6 @@
 //! that cannot be reached by an upgrade from one of them.
 
 use std::collections::BTreeMap;
-use std::time::UNIX_EPOCH;
 
 use serde::{Deserialize as _, Deserializer};
 
@@ -13,6 +12,7 @@ use super::values::{
     BgpState, Kvm, Libvirt, MemberState, Osd, OsdState, Postgres, Session, Values,
 };
 use super::{Details, SubjectStatus};
+use crate::types::utc;
 
 type Texts = BTreeMap<String, String>;
 
@@ -75,8 +75,7 @@ fn postgres(more: &Texts) -> Option<Postgres> {
 
 /// Reads `established since 2026-11-21T08:00:00Z`, `established`, or the name of another state.
 fn session(text: &str) -> Session {
-    let since = text.strip_prefix("established since ").map(humantime::parse_rfc3339);
-    let since = since.and_then(|since| since.ok()?.duration_since(UNIX_EPOCH).ok());
+    let since = text.strip_prefix("established since ").and_then(utc::parse);
     let state = if since.is_some() { BgpState::Established } else { text.into() };
     Session { state, since: since.map(|since| since.as_secs()), bfd: None }
 }

@@ -4,10 +4,10 @@
 //! not change while such a release can run in the same cluster.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, UNIX_EPOCH};
 
 use super::values::{BgpState, Ceph, Kvm, Libvirt, Osd, Postgres, Reserve, Session, Values};
 use crate::types::names::size;
+use crate::types::utc;
 
 /// Texts by name, as in [`super::Details`].
 type Texts = BTreeMap<String, String>;
@@ -47,8 +47,7 @@ pub(super) fn more(values: &Values) -> Texts {
 fn session(session: &Session) -> String {
     match session {
         Session { state: BgpState::Established, since: Some(since), .. } => {
-            let since = UNIX_EPOCH + Duration::from_secs(*since);
-            format!("established since {}", humantime::format_rfc3339_seconds(since))
+            format!("established since {}", utc::format(*since))
         }
         Session { state, .. } => state.to_string(),
     }

@@ -2,13 +2,13 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::time::UNIX_EPOCH;
 
 use serde_json::{Value, json};
 use trilith_core::cluster::fencing::{Availability, LONGEST_HOLD};
 use trilith_core::cluster::vms::tasks::view::TaskView;
 use trilith_core::cluster::vms::tasks::{TaskList, TaskState};
 use trilith_core::types::names::TaskId;
+use trilith_core::types::utc;
 
 use super::ask::progress;
 use super::ceph::{self, items, text};
@@ -37,10 +37,7 @@ pub(super) fn routes() -> Vec<Route> {
 
 /// The present faults of nodes, VMs and Ceph. They have no history, so their times are the present one.
 fn faults(nodes: &[Value], vms: &[Value], ceph: &Answer) -> Vec<Value> {
-    let (now, mut all) = (
-        humantime::format_rfc3339_seconds(UNIX_EPOCH + trilith_host::clock::system()).to_string(),
-        Vec::new(),
-    );
+    let (now, mut all) = (utc::format(trilith_host::clock::system().as_secs()), Vec::new());
     let now = now.replace('T', " ").replace('Z', "");
     let mut add = |kind: &str, name: &str, cost: u64, why: &str| {
         all.push(json!({

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use nix::sys::statvfs::statvfs;
 use trilith_core::cluster::overview::{Vitals, float};
 use trilith_core::node::vm_networks::names;
 
@@ -39,12 +40,16 @@ pub(super) fn measure(root: &Path, all: &mut Samples, rates: &mut Rates, vitals:
             field(full, "avg300").filter(|_| resource != "cpu").map(|it| (resource.to_owned(), it)),
         );
     }
-    if let Ok(var) = rustix::fs::statvfs(root.join("var")) {
-        all.add(("node_var_bytes", "Size of /var."), &[], float(var.f_blocks * var.f_frsize));
+    if let Ok(var) = statvfs(&root.join("var")) {
+        all.add(
+            ("node_var_bytes", "Size of /var."),
+            &[],
+            float(var.blocks() * var.fragment_size()),
+        );
         all.add(
             ("node_var_free_bytes", "Free space in /var."),
             &[],
-            float(var.f_bavail * var.f_frsize),
+            float(var.blocks_available() * var.fragment_size()),
         );
     }
     links(root, all);

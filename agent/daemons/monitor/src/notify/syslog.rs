@@ -16,6 +16,7 @@ use trilith_core::cluster::history::line;
 use trilith_core::cluster::overview::Urgency;
 use trilith_core::config::cluster_file::LogProtocol;
 use trilith_core::types::names::Endpoint;
+use trilith_core::types::utc;
 
 /// The facility `daemon`.
 const FACILITY: u8 = 3;
@@ -80,7 +81,7 @@ fn text(host: &str, message: &Message, notice: &Notice) -> String {
         .map(|it| line(&it))
         .collect::<Vec<_>>()
         .join("; ");
-    let time = humantime::format_rfc3339_seconds(SystemTime::now());
+    let time = utc::format_system(SystemTime::now());
     format!(
         "<{}>1 {time} {host} trilith-alert - {:.32} - {}: {text}",
         FACILITY * 8 + severity,

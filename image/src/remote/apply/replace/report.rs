@@ -7,6 +7,7 @@ use trilith_core::config::cluster_file::Config;
 use trilith_core::config::secrets::needs::all_named;
 use trilith_core::node::ceph::keys::LOCKBOX;
 use trilith_core::types::names::NodeId;
+use trilith_core::types::utc;
 
 use super::BackupKey;
 use crate::cluster::replacement::Replacement;
@@ -47,7 +48,7 @@ pub(super) struct Remains {
 impl Remains {
     /// What is still valid until when, and what to do next.
     pub(super) fn text(&self, config: &Config, nodes: &BTreeSet<NodeId>) -> String {
-        let end = humantime::format_rfc3339_seconds(self.now + TICKETS);
+        let end = utc::format_system(self.now + TICKETS);
         let mut valid = vec![
             format!("Ceph's keys for tickets, which open OSDs from the address of a node: until {end} at the latest"),
             "its certificate, for clients of the API that trust the old authority: until they get the new one".into(),

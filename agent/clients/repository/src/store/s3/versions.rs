@@ -9,6 +9,7 @@ use object_store::client::{HttpRequest, HttpRequestBody};
 use reqwest::Url;
 use roxmltree::{Document, Node};
 use tokio::time::sleep;
+use trilith_core::types::utc;
 
 use super::transport::{Transport, no_list, text};
 use crate::store::may_pass;
@@ -95,7 +96,7 @@ impl Past {
 }
 
 fn parse<'a>(entry: Node<'a, '_>) -> Option<(&'a str, Version)> {
-    let time = humantime::parse_rfc3339_weak(text(entry, "LastModified")?).ok()?;
+    let time = SystemTime::UNIX_EPOCH + utc::parse(text(entry, "LastModified")?)?;
     let size =
         if entry.has_tag_name("Version") { Some(text(entry, "Size")?.parse().ok()?) } else { None };
     Some((text(entry, "Key")?, Version { id: text(entry, "VersionId")?.into(), time, size }))

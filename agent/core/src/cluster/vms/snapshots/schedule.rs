@@ -4,12 +4,12 @@
 //! successful operation, so a VM keeps its snapshots while new ones fail.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, UNIX_EPOCH};
 
 use super::{Action, Operation, Snapshot, attached, begun, refusal};
 use crate::cluster::vms::Vm;
 use crate::cluster::vms::decision::View;
 use crate::types::names::{SnapshotName, VmId};
+use crate::types::utc;
 use crate::types::vms::{Power, RunState, Schedule};
 
 /// The shortest time between two snapshots, in seconds.
@@ -91,10 +91,7 @@ impl Snapshot {
 
 /// The name of a scheduled snapshot from this time, such as `auto-2026-11-21-020000`.
 fn name(created: u64) -> Option<SnapshotName> {
-    /// The first second of the year 10000, from which on times cannot be formatted.
-    const END: u64 = 253_402_300_800;
-    let time = UNIX_EPOCH + Duration::from_secs(created.min(END - 1));
-    let time = humantime::format_rfc3339_seconds(time).to_string();
+    let time = utc::format(created);
     format!("auto-{}", time.replace('T', "-").replace([':', 'Z'], "")).try_into().ok()
 }
 

@@ -1,17 +1,13 @@
 //! Releases that have failed on a node. The node does not try them again unless an operator asks for it.
 
-use std::time::{Duration, UNIX_EPOCH};
-
 use serde::{Deserialize, Serialize};
 
 use crate::types::names::RootHash;
+use crate::types::utc;
 use crate::types::version::Version;
 
 /// The reason of a release that never got far enough in any boot to report one.
 pub const NO_REASON: &str = "its tries are used up, and no boot reported a reason";
-
-/// The last second of the year 9999.
-const LAST_SECOND: u64 = 253_402_300_799;
 
 /// The reasons why a boot on trial has not passed the health check. The boot writes them to disk, so that they can be
 /// read after it has ended.
@@ -126,9 +122,7 @@ impl FailedList {
     /// The entries as text, one line for each.
     pub fn lines(&self) -> Vec<String> {
         let line = |it: &Failed| {
-            // RFC 3339 has no form for later years.
-            let at = UNIX_EPOCH + Duration::from_secs(it.at.min(LAST_SECOND));
-            let at = humantime::format_rfc3339_seconds(at);
+            let at = utc::format(it.at);
             format!("{} has failed on this node ({at}): {}", it.version, it.why)
         };
         self.0.iter().map(line).collect()

@@ -1,6 +1,6 @@
 //! Snapshots of VMs.
 
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use tokio::time::timeout;
@@ -8,6 +8,7 @@ use trilith_core::cluster::backups::snapshots::target;
 use trilith_core::cluster::vms::format::FOURTEENTH;
 use trilith_core::cluster::vms::snapshots::{answer, question};
 use trilith_core::types::names::SnapshotName;
+use trilith_core::types::utc;
 use trilith_pvc::domain::Domain;
 
 use super::{find, path};
@@ -63,8 +64,7 @@ pub(super) async fn take(ask: Ask) -> Answer {
     if !vm.volumes.is_empty() {
         ask.api().cluster(&ask.records).require(FOURTEENTH)?;
     }
-    let time = humantime::format_rfc3339_seconds(UNIX_EPOCH + trilith_host::clock::system())
-        .to_string()
+    let time = utc::format(trilith_host::clock::system().as_secs())
         .replace(|c: char| !c.is_ascii_digit(), "");
     let name = ask.text("snapshot_name").unwrap_or(&time);
     let reply = ask.send("POST", &path(&vm, "/snapshots"), json!({"name": name})).await?;
