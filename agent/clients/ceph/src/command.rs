@@ -6,9 +6,9 @@ use std::io;
 use std::ptr;
 use std::slice;
 
-use ceph::ceph::Rados;
-use ceph::rados::{rados_buffer_free, rados_mon_command, rados_osd_command};
 use libc::size_t;
+
+use crate::rados::{Rados, rados_buffer_free, rados_mon_command, rados_osd_command};
 
 /// Bytes that librados has allocated.
 struct Buffer {

@@ -3,8 +3,9 @@
 use std::ffi::{c_char, c_int, c_void};
 use std::io;
 
-use ceph::rados::rados_ioctx_t;
 use libc::{size_t, ssize_t};
+
+use crate::rados::rados_ioctx_t;
 
 /// An open volume (`rbd_image_t`).
 pub(super) type Image = *mut c_void;

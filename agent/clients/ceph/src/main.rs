@@ -16,9 +16,9 @@ use std::process::ExitCode;
 use std::sync::OnceLock;
 use std::thread;
 
-use ceph::ceph::{Rados, connect_to_ceph};
 use serde_json::{Value, json};
 use trilith_ceph::command;
+use trilith_ceph::rados::{Rados, connect_to_ceph};
 use trilith_core::node::ceph::pools::answer::Reply;
 use trilith_core::node::services::owned::ceph::CONFIG;
 

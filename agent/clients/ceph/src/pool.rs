@@ -5,14 +5,14 @@ use std::io;
 use std::ptr;
 use std::sync::Arc;
 
-use ceph::ceph::{IoCtx, Rados, connect_to_ceph};
-use ceph::rados::{rados_conf_set, rados_ioctx_t, rados_remove};
 use trilith_core::node::services::owned::ceph::CONFIG;
 use trilith_core::types::vms::volumes::POOL;
 
 use super::library::{self, BULK, Image, ListEntry, Options, bytes, done};
 pub use meter::Meter;
 use removal::verified;
+
+use crate::rados::{IoCtx, Rados, connect_to_ceph, rados_conf_set, rados_ioctx_t, rados_remove};
 
 mod groups; // groups of volumes, and their snapshots
 mod maps; // object maps: the used space, and invalid ones

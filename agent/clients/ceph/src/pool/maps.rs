@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use std::ffi::CString;
 use std::io::{self, ErrorKind};
 
-use ceph::rados::{rados_read, rados_stat};
 use trilith_core::cluster::vms::usage::{Measure, ObjectMap, SnapshotUse};
 
 use super::{Pool, Volume, text};
 use crate::library::{self, INVALID_MAP, bytes, done};
+use crate::rados::{rados_read, rados_stat};
 
 impl Volume<'_> {
     /// Like [`Self::snapshot`], for a snapshot that changes are listed from. It also reports invalid object maps in the journal.

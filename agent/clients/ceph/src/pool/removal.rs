@@ -7,12 +7,11 @@ use std::ffi::CString;
 use std::io::{self, ErrorKind};
 use std::ptr;
 
-use ceph::rados::{
-    rados_create_write_op, rados_release_write_op, rados_write_op_create, rados_write_op_operate,
-};
-
 use super::Pool;
 use crate::library::{self, done};
+use crate::rados::{
+    rados_create_write_op, rados_release_write_op, rados_write_op_create, rados_write_op_operate,
+};
 
 impl Pool {
     /// Removes a volume, which may be missing. Fails if a client has it open (`ResourceBusy`) or it has snapshots
