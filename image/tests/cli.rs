@@ -101,6 +101,7 @@ impl Secrets {
         let folder = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name);
         let _old = fs::remove_dir_all(&folder);
         fs::create_dir_all(&folder).unwrap();
+        #[expect(deprecated, reason = "operators have X25519 keys")]
         let identity = age::x25519::Identity::generate();
         let key = folder.join("identity");
         fs::write(&key, identity.to_string().expose_secret()).unwrap();

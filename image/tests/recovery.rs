@@ -22,6 +22,7 @@ impl Owner {
     fn new() -> Self {
         let owner = Self(TempDir::new().unwrap());
         for name in ["old", "new"] {
+            #[expect(deprecated, reason = "operators have X25519 keys")]
             let identity = age::x25519::Identity::generate();
             fs::write(owner.at(name), identity.to_string().expose_secret()).unwrap();
             fs::write(owner.at(&format!("{name}.pub")), identity.to_public().to_string()).unwrap();

@@ -122,6 +122,7 @@ impl Operator {
 
     fn make_keys(&self) -> Result<()> {
         fs::create_dir_all(&self.folder)?;
+        #[expect(deprecated, reason = "operators have X25519 keys")]
         let identity = age::x25519::Identity::generate();
         fs::write(self.at(IDENTITY), identity.to_string().expose_secret())?;
         let mut init = self.trilith(&["keys", "init", "--name", "attic"])?;

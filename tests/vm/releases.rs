@@ -266,6 +266,7 @@ fn keys_are_kept_and_replaced() -> Result<()> {
         let content = fs::read(&path)?;
         ensure!(!String::from_utf8_lossy(&content).contains("PRIVATE KEY"), "{}", path.display());
     }
+    #[expect(deprecated, reason = "operators have X25519 keys")]
     let recipient = age::x25519::Identity::generate().to_public().to_string();
     let again = output(
         operator

@@ -318,6 +318,7 @@ const SECRETS: &str = "secrets.age";
 /// Creates an age key for the secrets file in this folder, and returns its public half. A passphrase would cost a second
 /// each time, to derive a key from it.
 fn make_identity(folder: &Path) -> Result<String> {
+    #[expect(deprecated, reason = "operators have X25519 keys")]
     let identity = age::x25519::Identity::generate();
     fs::write(folder.join(IDENTITY), identity.to_string().expose_secret())?;
     Ok(identity.to_public().to_string())

@@ -117,9 +117,9 @@ fn dynamic(bytes: &[u8]) -> Option<Dynamic> {
     for entry in entries {
         let text =
             || Some(String::from_utf8_lossy(entry.string(endian, strings).ok()?).into_owned());
-        match u32::try_from(entry.d_tag(endian)) {
-            Ok(DT_NEEDED) => dynamic.needed.extend(text()),
-            Ok(DT_RPATH | DT_RUNPATH) => {
+        match entry.d_tag(endian) {
+            DT_NEEDED => dynamic.needed.extend(text()),
+            DT_RPATH | DT_RUNPATH => {
                 dynamic.paths.extend(text()?.split(':').map(str::to_owned));
             }
             _ => {}

@@ -97,6 +97,7 @@ fn recover(it: &Setup) -> Result<()> {
     let file = cluster.file();
     fs::remove_file(&file)?;
     fs::remove_file(file.with_file_name("secrets.age"))?;
+    #[expect(deprecated, reason = "operators have X25519 keys")]
     let identity = age::x25519::Identity::generate();
     fs::write(cluster.identity(), identity.to_string().expose_secret())?;
     let addresses = trilith_core::config::operators::addresses(cluster.node(1)?);

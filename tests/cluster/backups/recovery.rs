@@ -70,6 +70,7 @@ pub(super) fn recover(it: &Setup, source: &str) -> Result<()> {
     for lost in [&file, &file.with_file_name("secrets.age"), &cluster.operator()] {
         fs::remove_file(lost)?;
     }
+    #[expect(deprecated, reason = "operators have X25519 keys")]
     let identity = age::x25519::Identity::generate();
     fs::write(
         cluster.identity(),

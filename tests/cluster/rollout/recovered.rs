@@ -118,6 +118,7 @@ fn lose_and_recover(lab: &Lab) -> Result<()> {
     fs::copy(cluster.code(), &code)?;
     fs::remove_dir_all(folder)?;
 
+    #[expect(deprecated, reason = "operators have X25519 keys")]
     let identity = age::x25519::Identity::generate();
     let address = *addresses(cluster.node(1)?).first().context("n1 has no address")?;
     lab.node("n1")?.until("it hands out the kit", PATIENCE, || {

@@ -40,6 +40,7 @@ enum Reply {
 /// there and asks only once: the server gives no bundle to a node that has reported in, and after a power cut the node
 /// boots without an operator.
 pub(crate) async fn fetch(sources: &[Source], firmware: &Path, folder: &Path) -> Result<()> {
+    #[expect(deprecated, reason = "the boot server of release 0.3 encrypts only for X25519")]
     let identity = Identity::generate();
     let key = identity.to_public().to_string();
     say(&format!("the key of this machine: {}", fingerprint(&key)));

@@ -76,8 +76,12 @@ pub(crate) fn query(name: &str, kind: impl Into<QTYPE>, size: Option<u16>) -> Ve
         CLASS::IN.into(),
         false,
     ));
-    *packet.opt_mut() =
-        size.map(|udp_packet_size| OPT { opt_codes: Vec::new(), udp_packet_size, version: 0 });
+    *packet.opt_mut() = size.map(|udp_packet_size| OPT {
+        opt_codes: Vec::new(),
+        udp_packet_size,
+        version: 0,
+        flags: 0,
+    });
     packet.build_bytes_vec().unwrap()
 }
 

@@ -14,6 +14,7 @@ use anyhow::{Context as _, anyhow, bail};
 const NEW: &str = "`age-keygen -o key.txt` creates a private key and prints its recipient, which begins with age1";
 
 /// Parses the public key of a recipient: one of age, or an SSH key of the type ed25519 or rsa.
+#[expect(deprecated, reason = "operators have X25519 and SSH keys")]
 pub(super) fn recipient(text: &str) -> anyhow::Result<Box<dyn Recipient>> {
     let text = text.trim();
     if text.starts_with("ssh-ed25519 ") || text.starts_with("ssh-rsa ") {

@@ -35,6 +35,7 @@ const SIZE: usize = 32;
 
 /// Encrypts the bundle of a node for the TPM that its `match` names.
 pub(super) fn seal(node: &Node, tpm: &EndorsementKey, bundle: &str) -> Result<Sealed> {
+    #[expect(deprecated, reason = "nodes of release 0.3 open only X25519")]
     let identity = Identity::generate();
     let secret = identity.to_string();
     let object = Object::new(secret.expose_secret().as_bytes())?;
