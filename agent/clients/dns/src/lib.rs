@@ -1,17 +1,16 @@
 //! Updates (RFC 2136) and transfers (RFC 5936) of DNS zones over TCP. Requests are signed, and answers verified, with TSIG.
-//!
-//! The few kinds of messages are encoded here. `simple-dns` has no TSIG, and a complete DNS library would add much more to
-//! each build than this crate.
 
 use std::io;
 use std::time::Duration;
 
+use hickory_proto::op::Message;
+use hickory_proto::rr::RecordType;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use trilith_core::config::cluster_file::dns::{PORT, Server};
 use trilith_core::config::secrets::Secret;
-use trilith_core::types::dns::{Data, NS, TXT, Update, Zone};
+use trilith_core::types::dns::{Data, Update, Zone};
 use trilith_core::types::names::SecretName;
 use trilith_host::Boxed;
 
@@ -123,12 +122,12 @@ impl Client {
 
     /// The names in the NS records of a zone.
     pub async fn name_servers(&self, zone: &str) -> Result<Vec<String>, DnsError> {
-        let (mut stream, mut signer) = self.send(wire::query(id(), zone, NS)).await?;
+        let (mut stream, mut signer) = self.send(wire::query(id(), zone, RecordType::NS)).await?;
         let answer = limited(receive(&mut stream, &mut signer)).await?;
         signer.finish().map(|()| answer.servers)
     }
 
-    async fn send(&self, request: Option<Vec<u8>>) -> Result<(TcpStream, Signer), DnsError> {
+    async fn send(&self, request: Option<Message>) -> Result<(TcpStream, Signer), DnsError> {
         let mut signer = Signer::new(self)?;
         let request = request.and_then(|it| wire::sized(&signer.sign(it, trilith_clock::now())?));
         let request = request.ok_or(DnsError::Request)?;
@@ -141,7 +140,8 @@ impl Client {
 
 /// Whether the name server with this host name has a TXT record. The query is not signed, because secondaries lack the key.
 pub async fn has_text(server: &str, name: &str, text: &str) -> Result<bool, DnsError> {
-    let request = wire::query(id(), name, TXT).and_then(|it| wire::sized(&it));
+    let request =
+        wire::query(id(), name, RecordType::TXT).and_then(|it| wire::sized(&wire::encode(&it)?));
     let request = request.ok_or(DnsError::Request)?;
     let mut stream = limited(TcpStream::connect((server, PORT))).await?;
     limited(stream.write_all(&request)).await?;

@@ -15,7 +15,7 @@ fn recorded(line: usize) -> Vec<u8> {
 }
 
 /// Signs a request, which must give the recorded one.
-fn sent(request: Option<Vec<u8>>, line: usize) -> Signer {
+fn sent(request: Option<Message>, line: usize) -> Signer {
     let server = Server {
         address: "192.0.2.53".to_owned().try_into().unwrap(),
         port: 53,
@@ -72,7 +72,7 @@ fn changed_cut_old_and_unrelated_answers_are_refused() {
     }
     assert!(matches!(transfer().read(&good, NOW + 301), Err(DnsError::Time)));
     assert!(matches!(transfer().read(&recorded(3), NOW), Err(DnsError::Unverified)));
-    let endless = wire::words(&[7, 0x8000, 1, 0, 0, 0, 0xc00c, 1, 1]);
+    let endless = [7, 0x8000, 1, 0, 0, 0, 0xc00c, 1, 1].map(u16::to_be_bytes).concat();
     assert!(matches!(transfer().read(&endless, NOW), Err(DnsError::Malformed)));
 }
 
@@ -84,4 +84,19 @@ fn the_first_and_the_last_message_must_be_signed() {
     signer.read(&recorded(1), NOW).unwrap();
     signer.read(&bare, NOW).unwrap();
     assert!(signer.finish().is_err());
+}
+
+#[test]
+fn an_update_that_does_not_fit_is_not_cut() {
+    let add = vec![(format!("web.{ZONE}"), Data::Text("x".repeat(255))); 300];
+    let request = wire::update(7, ZONE, &Update { add, ..Update::default() }, 60).unwrap();
+    assert_eq!(wire::encode(&request), None);
+}
+
+#[test]
+fn a_record_of_another_type_is_skipped_without_being_decoded() {
+    // An APL record of the root, with an empty list.
+    let header = [7, 0x8000, 0, 1, 0, 0].map(u16::to_be_bytes).concat();
+    let record = [42, 1, 0, 60, 0].map(u16::to_be_bytes).concat();
+    assert!(Answer::parse(&[header, vec![0], record].concat()).unwrap().records.is_empty());
 }

@@ -1,26 +1,27 @@
 //! Signs a request and verifies its answers (RFC 8945).
+//!
+//! Hickory's `TSigVerifier` is not used, because it refuses the unsigned messages that a server may
+//! send in the middle of a transfer.
 
-use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use hickory_proto::op::Message;
+use hickory_proto::rr::TSigner;
+use hickory_proto::rr::rdata::tsig::{self, TSIG, TsigError, make_tsig_record};
+use hickory_proto::serialize::binary::BinEncoder;
 use trilith_core::config::cluster_file::dns::TsigAlgorithm;
 
-use crate::wire::{ANY, Answer, Signature, TSIG, name, sized, words};
+use crate::wire::{Answer, Signature, encode, name, sized};
 use crate::{Client, DnsError};
 
 /// The seconds by which the clocks may differ.
-const FUDGE: u64 = 300;
+const FUDGE: u16 = 300;
 /// The most messages of a transfer between two signed ones (5.3.1).
 const MOST_UNSIGNED: usize = 99;
-const BADTIME: u16 = 18;
 
 /// The state of one exchange.
 pub(crate) struct Signer {
-    key: hmac::Key,
-    /// The encoded name of the key.
-    name: Vec<u8>,
-    /// The encoded name of the algorithm.
-    algorithm: Vec<u8>,
+    key: TSigner,
     /// The last MAC and the messages after it, which the next MAC covers.
     covered: Vec<u8>,
     /// The number of these messages; `None`: no answer has been verified yet.
@@ -32,45 +33,38 @@ impl Signer {
         let bytes = BASE64_STANDARD.decode(secret.reveal().trim());
         let bytes = bytes.map_err(|_| DnsError::Secret(server.secret.clone()))?;
         let algorithm = match server.algorithm {
-            TsigAlgorithm::Sha256 => hmac::HMAC_SHA256,
-            TsigAlgorithm::Sha384 => hmac::HMAC_SHA384,
-            TsigAlgorithm::Sha512 => hmac::HMAC_SHA512,
+            TsigAlgorithm::Sha256 => tsig::TsigAlgorithm::HmacSha256,
+            TsigAlgorithm::Sha384 => tsig::TsigAlgorithm::HmacSha384,
+            TsigAlgorithm::Sha512 => tsig::TsigAlgorithm::HmacSha512,
         };
-        Ok(Self {
-            key: hmac::Key::new(algorithm, &bytes),
-            name: name(server.key.as_str()).ok_or(DnsError::Request)?,
-            algorithm: name(server.algorithm.name()).ok_or(DnsError::Request)?,
-            covered: Vec::new(),
-            unsigned: None,
-        })
+        let key_name = name(server.key.as_str()).ok_or(DnsError::Request)?;
+        let key = TSigner::new(bytes, algorithm, key_name, FUDGE).map_err(|_| DnsError::Request)?;
+        Ok(Self { key, covered: Vec::new(), unsigned: None })
     }
 
-    /// Appends the signature to a request without additional records. `now` is in seconds since 1970.
-    pub(crate) fn sign(&mut self, mut request: Vec<u8>, now: u64) -> Option<Vec<u8>> {
-        let timers = (now << 16) | FUDGE;
-        let mac = hmac::sign(&self.key, &[request.clone(), self.variables(timers)].concat());
-        self.covered = sized(mac.as_ref())?;
-        let (timers, id) = (timers.to_be_bytes().to_vec(), request.get(..2)?.to_vec());
-        let content = [self.algorithm.clone(), timers, self.covered.clone(), id, words(&[0, 0])];
-        // The number of additional records.
-        *request.get_mut(11)? = 1;
-        Some(
-            [request, self.name.clone(), words(&[TSIG, ANY, 0, 0]), sized(&content.concat())?]
-                .concat(),
-        )
+    /// Signs and encodes a request. `now` is in seconds since 1970.
+    pub(crate) fn sign(&mut self, mut request: Message, now: u64) -> Option<Vec<u8>> {
+        let algorithm = self.key.algorithm().clone();
+        let id = request.metadata.id;
+        let tsig = TSIG::new(algorithm, now, FUDGE, Vec::new(), id, None, Vec::new());
+        let mac = self.key.sign(&[encode(&request)?, self.variables(&tsig)?].concat()).ok()?;
+        self.covered = sized(&mac)?;
+        let record = make_tsig_record(self.key.signer_name().clone(), tsig.set_mac(mac));
+        request.set_signature(Box::new(record));
+        encode(&request)
     }
 
-    /// Parses the next message. Its records can be trusted only after [`Self::finish`]. Errors are not verified, because a
-    /// server cannot sign all of them.
+    /// Parses the next message. Its records can be trusted only after [`Self::finish`]. Errors are
+    /// not verified, because a server cannot sign all of them.
     pub(crate) fn read(&mut self, message: &[u8], now: u64) -> Result<Answer, DnsError> {
         let answer = Answer::parse(message).ok_or(DnsError::Malformed)?;
-        match (answer.signature.as_ref().map_or(0, |it| it.error), answer.code) {
-            (0, 0) => {}
-            (0, 5 | 9) => return Err(DnsError::Refused),
-            (0, 7 | 8) => return Err(DnsError::Changed),
-            (0, code) => return Err(DnsError::Failed(code)),
-            (BADTIME, _) => return Err(DnsError::Time),
-            _ => return Err(DnsError::Key),
+        match (answer.signature.as_ref().and_then(|it| it.tsig.error), answer.code) {
+            (None, 0) => {}
+            (None, 5 | 9) => return Err(DnsError::Refused),
+            (None, 7 | 8) => return Err(DnsError::Changed),
+            (None, code) => return Err(DnsError::Failed(code)),
+            (Some(TsigError::BadTime), _) => return Err(DnsError::Time),
+            (Some(_), _) => return Err(DnsError::Key),
         }
         match (&answer.signature, self.unsigned) {
             (Some(signature), _) => self.verify(signature, now)?,
@@ -89,24 +83,26 @@ impl Signer {
     }
 
     fn verify(&mut self, signature: &Signature, now: u64) -> Result<(), DnsError> {
-        let Signature { message, timers, mac, .. } = signature;
-        let all = [self.covered.clone(), message.clone(), self.variables(*timers)].concat();
-        hmac::verify(&self.key, &all, mac).map_err(|_| DnsError::Unverified)?;
-        if now.abs_diff(*timers >> 16) > FUDGE {
+        let Signature { message, tsig } = signature;
+        let variables = self.variables(tsig).ok_or(DnsError::Malformed)?;
+        let all = [self.covered.as_slice(), message.as_slice(), variables.as_slice()].concat();
+        self.key.verify(&all, &tsig.mac).map_err(|_| DnsError::Unverified)?;
+        if now.abs_diff(tsig.time) > u64::from(FUDGE) {
             return Err(DnsError::Time);
         }
-        self.covered = sized(mac).ok_or(DnsError::Malformed)?;
+        self.covered = sized(&tsig.mac).ok_or(DnsError::Malformed)?;
         self.unsigned = Some(0);
         Ok(())
     }
 
-    /// The fields of the TSIG record that a MAC covers (4.3.3). After the first answer, these are only the timers.
-    fn variables(&self, timers: u64) -> Vec<u8> {
-        let timers = timers.to_be_bytes().to_vec();
+    /// The fields of the TSIG record that a MAC covers (4.3.3). After the first answer, these are
+    /// only the time in 48 bits and its tolerance in 16.
+    fn variables(&self, tsig: &TSIG) -> Option<Vec<u8>> {
         if self.unsigned.is_some() {
-            return timers;
+            return Some(((tsig.time << 16) | u64::from(tsig.fudge)).to_be_bytes().to_vec());
         }
-        [self.name.clone(), words(&[ANY, 0, 0]), self.algorithm.clone(), timers, words(&[0, 0])]
-            .concat()
+        let mut bytes = Vec::new();
+        tsig.emit_tsig_for_mac(&mut BinEncoder::new(&mut bytes), self.key.signer_name()).ok()?;
+        Some(bytes)
     }
 }

@@ -1,22 +1,16 @@
-//! Encodes requests and parses answers (RFC 1035, 4). `None` means that a value does not fit, or that an answer is malformed.
+//! Translates between the records of a zone and messages. `None` means that a value does not fit,
+//! or that an answer is malformed.
 
-use std::net::IpAddr;
+use hickory_proto::op::{Header, Message, MessageType, OpCode, Query, UpdateMessage as _};
+use hickory_proto::rr::rdata::{PTR, TSIG, TXT};
+use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
+use hickory_proto::serialize::binary::{
+    BinDecodable as _, BinDecoder, BinEncodable as _, BinEncoder, NameEncoding,
+};
+use trilith_core::types::dns::{Data, Update};
 
-use trilith_core::types::dns::{A, AAAA, CNAME, DNAME, Data, NS, PTR, TXT, Update};
-
-const SOA: u16 = 6;
-pub(crate) const TSIG: u16 = 250;
-const AXFR: u16 = 252;
-
-/// The class of ordinary records.
-const IN: u16 = 1;
-/// The class of records that must not exist, or are removed.
-const NONE: u16 = 254;
-/// The class of a signature.
-pub(crate) const ANY: u16 = 255;
-
-/// The flags of an update: opcode 5.
-const UPDATE: u16 = 0x2800;
+/// The size of a header in bytes.
+const HEADER: usize = 12;
 
 /// One message from the server.
 #[derive(Debug, Default)]
@@ -37,10 +31,7 @@ pub(crate) struct Answer {
 pub(crate) struct Signature {
     /// The message as it was before this record was added.
     pub(crate) message: Vec<u8>,
-    /// The time in 48 bits, and its tolerance in 16.
-    pub(crate) timers: u64,
-    pub(crate) mac: Vec<u8>,
-    pub(crate) error: u16,
+    pub(crate) tsig: TSIG,
 }
 
 /// Puts the length before some bytes.
@@ -48,175 +39,171 @@ pub(crate) fn sized(bytes: &[u8]) -> Option<Vec<u8>> {
     Some([u16::try_from(bytes.len()).ok()?.to_be_bytes().as_slice(), bytes].concat())
 }
 
-pub(crate) fn words(all: &[u16]) -> Vec<u8> {
-    all.iter().copied().flat_map(u16::to_be_bytes).collect()
-}
-
-fn strings<'a>(all: impl Iterator<Item = &'a [u8]>) -> Option<Vec<u8>> {
+/// Encodes a request without compression, so that a signature changes none of the bytes before it.
+pub(crate) fn encode(request: &Message) -> Option<Vec<u8>> {
     let mut bytes = Vec::new();
-    for string in all {
-        bytes.push(u8::try_from(string.len()).ok()?);
-        bytes.extend_from_slice(string);
-    }
-    Some(bytes)
+    let mut encoder = BinEncoder::new(&mut bytes);
+    encoder.set_name_encoding(NameEncoding::Uncompressed);
+    request.emit(&mut encoder).ok()?;
+    // The encoder leaves out the records that do not fit.
+    let is_whole = !Header::from_bytes(&bytes).ok()?.metadata.truncation;
+    is_whole.then_some(bytes)
 }
 
-pub(crate) fn name(text: &str) -> Option<Vec<u8>> {
-    let fits = text.len() <= 253 && text.split('.').all(|it| (1..=63).contains(&it.len()));
-    strings(text.split('.').chain([""]).map(str::as_bytes)).filter(|_| fits)
+pub(crate) fn name(text: &str) -> Option<Name> {
+    Name::from_labels(text.split('.').map(str::as_bytes)).ok()
 }
 
-fn record(owner: &str, data: &Data, class: u16, ttl: u32) -> Option<Vec<u8>> {
+fn record(owner: &str, data: &Data, class: DNSClass, ttl: u32) -> Option<Record> {
     let content = match data {
-        Data::Address(IpAddr::V4(address)) => address.octets().to_vec(),
-        Data::Address(IpAddr::V6(address)) => address.octets().to_vec(),
-        Data::Pointer(target) => name(target)?,
-        Data::Text(text) if text.is_empty() => vec![0],
-        Data::Text(text) => strings(text.as_bytes().chunks(255))?,
+        Data::Address(address) => RData::from(*address),
+        Data::Pointer(target) => RData::PTR(PTR(name(target)?)),
+        Data::Text(text) => {
+            let mut strings: Vec<&[u8]> = text.as_bytes().chunks(255).collect();
+            if strings.is_empty() {
+                strings.push(&[]);
+            }
+            RData::TXT(TXT::try_new(strings.into_iter()).ok()?)
+        }
         Data::Redirect(_) => return None,
     };
-    let ttl = ttl.to_be_bytes().to_vec();
-    Some([name(owner)?, words(&[data.kind(), class]), ttl, sized(&content)?].concat())
+    let mut record = Record::from_rdata(name(owner)?, ttl, content);
+    record.dns_class = class;
+    Some(record)
 }
 
-pub(crate) fn transfer(id: u16, zone: &str) -> Option<Vec<u8>> {
-    query(id, zone, AXFR)
+pub(crate) fn transfer(id: u16, zone: &str) -> Option<Message> {
+    query(id, zone, RecordType::AXFR)
 }
 
 /// A query without recursion.
-pub(crate) fn query(id: u16, owner: &str, kind: u16) -> Option<Vec<u8>> {
-    Some([words(&[id, 0, 1, 0, 0, 0]), name(owner)?, words(&[kind, IN])].concat())
+pub(crate) fn query(id: u16, owner: &str, kind: RecordType) -> Option<Message> {
+    let mut request = Message::new(id, MessageType::Query, OpCode::Query);
+    request.add_query(Query::query(name(owner)?, kind));
+    Some(request)
 }
 
-/// RFC 2136, 2.4 and 2.5.
-pub(crate) fn update(id: u16, zone: &str, update: &Update, ttl: u32) -> Option<Vec<u8>> {
-    let mut records: Vec<Vec<u8>> = Vec::new();
+/// RFC 2136, 2.4 and 2.5. The class `NONE` marks records that must not exist, or are removed.
+pub(crate) fn update(id: u16, zone: &str, update: &Update, ttl: u32) -> Option<Message> {
+    let mut request = Message::new(id, MessageType::Query, OpCode::Update);
+    request.add_zone(Query::query(name(zone)?, RecordType::SOA));
     for (owner, kind, all) in &update.expected {
         if all.is_empty() {
-            records.push([name(owner)?, words(&[*kind, NONE, 0, 0, 0])].concat());
+            let mut absent: Record = Record::update0(name(owner)?, 0, RecordType::from(*kind));
+            absent.dns_class = DNSClass::NONE;
+            request.add_pre_requisite(absent);
         }
         for data in all {
-            records.push(record(owner, data, IN, 0)?);
+            request.add_pre_requisite(record(owner, data, DNSClass::IN, 0)?);
         }
     }
-    let prerequisites = u16::try_from(records.len()).ok()?;
     for (owner, data) in &update.remove {
-        records.push(record(owner, data, NONE, 0)?);
+        request.add_update(record(owner, data, DNSClass::NONE, 0)?);
     }
     for (owner, data) in &update.add {
-        records.push(record(owner, data, IN, ttl)?);
+        request.add_update(record(owner, data, DNSClass::IN, ttl)?);
     }
-    let changes = u16::try_from(records.len()).ok()? - prerequisites;
-    let header = words(&[id, UPDATE, 1, prerequisites, changes, 0]);
-    Some([header, name(zone)?, words(&[SOA, IN]), records.concat()].concat())
+    Some(request)
 }
 
 impl Answer {
+    /// Decodes only the records that are used. `Message::from_vec` refuses a whole message for one
+    /// record that it does not accept, and the zone of a site can contain any record.
     pub(crate) fn parse(message: &[u8]) -> Option<Self> {
-        let mut reader = Reader { message, at: 2 };
-        let mut answer = Self { code: reader.word()? & 0xf, ..Self::default() };
-        let (questions, results) = (reader.word()?, reader.word()?);
-        let (authorities, additions) = (reader.word()?, reader.word()?);
-        for _ in 0..questions {
-            reader.name()?;
-            reader.take(4)?;
+        let mut decoder = BinDecoder::new(message);
+        let header = Header::read(&mut decoder).ok()?;
+        let mut answer = Self { code: header.metadata.response_code.into(), ..Self::default() };
+        for _ in 0..header.counts.queries {
+            Query::read(&mut decoder).ok()?;
         }
-        for _ in 0..results {
-            let (owner, kind, mut content) = reader.record()?;
-            answer.borders += usize::from(kind == SOA);
-            if kind == NS {
-                answer.servers.extend(content.name());
-            }
-            let data = match kind {
-                A => Data::Address(content.array::<4>()?.into()),
-                AAAA => Data::Address(content.array::<16>()?.into()),
-                PTR => Data::Pointer(content.name()?),
-                TXT => Data::Text(content.text()),
-                NS | CNAME | DNAME => Data::Redirect(kind),
-                _ => continue,
-            };
-            answer.records.push((owner, data));
+        for _ in 0..header.counts.answers {
+            answer.add(&Entry::skip(&mut decoder)?, message)?;
         }
-        for left in (0..authorities.checked_add(additions)?).rev() {
-            let start = reader.at;
-            let (_, kind, mut content) = reader.record()?;
-            if kind == TSIG && left == 0 {
-                answer.signature = Some(content.signature(start, additions.checked_sub(1)?)?);
-            }
+        let mut last = None;
+        for _ in 0..header.counts.authorities.checked_add(header.counts.additionals)? {
+            last = Some(Entry::skip(&mut decoder)?);
+        }
+        if let Some(entry) = last.filter(|entry| entry.kind == RecordType::TSIG) {
+            answer.signature = Some(Signature::parse(header, &entry, message)?);
         }
         Some(answer)
     }
-}
 
-struct Reader<'a> {
-    message: &'a [u8],
-    at: usize,
-}
-
-impl<'a> Reader<'a> {
-    fn take(&mut self, count: usize) -> Option<&'a [u8]> {
-        let bytes = self.message.get(self.at..self.at + count)?;
-        self.at += count;
-        Some(bytes)
-    }
-
-    fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
-        self.take(N)?.try_into().ok()
-    }
-
-    fn word(&mut self) -> Option<u16> {
-        self.array().map(u16::from_be_bytes)
-    }
-
-    fn string(&mut self) -> Option<&'a [u8]> {
-        let [length] = self.array::<1>()?;
-        self.take(length.into())
-    }
-
-    fn text(&mut self) -> String {
-        std::iter::from_fn(|| self.string()).map(String::from_utf8_lossy).collect()
-    }
-
-    /// Reads a name that may be compressed. The number of steps is limited, because pointers can form a loop.
-    fn name(&mut self) -> Option<String> {
-        let (mut labels, mut end) = (Vec::<String>::new(), None);
-        for _ in 0..256 {
-            match *self.message.get(self.at)? {
-                0 => {
-                    self.at = end.unwrap_or(self.at + 1);
-                    let text = labels.join(".");
-                    return (text.len() <= 253).then_some(text);
-                }
-                1..=63 => labels.push(self.string()?.iter().copied().map(letter).collect()),
-                64..=191 => return None,
-                _ => {
-                    end = end.or(Some(self.at + 2));
-                    self.at = usize::from(self.word()? & 0x3fff);
-                }
+    fn add(&mut self, entry: &Entry, message: &[u8]) -> Option<()> {
+        let data = match entry.kind {
+            RecordType::SOA => {
+                self.borders += 1;
+                return Some(());
             }
-        }
-        None
+            RecordType::CNAME | RecordType::DNAME => Data::Redirect(entry.kind.into()),
+            RecordType::A
+            | RecordType::AAAA
+            | RecordType::NS
+            | RecordType::PTR
+            | RecordType::TXT => match entry.content(message)? {
+                RData::A(address) => Data::Address(address.0.into()),
+                RData::AAAA(address) => Data::Address(address.0.into()),
+                RData::NS(server) => {
+                    self.servers.push(name_text(&server.0));
+                    Data::Redirect(entry.kind.into())
+                }
+                RData::PTR(target) => Data::Pointer(name_text(&target.0)),
+                RData::TXT(text) => {
+                    Data::Text(String::from_utf8_lossy(&text.txt_data.concat()).into_owned())
+                }
+                _ => return Some(()),
+            },
+            _ => return Some(()),
+        };
+        self.records.push((name_text(&entry.owner), data));
+        Some(())
     }
+}
 
-    /// Returns the name, the type, and a reader that ends with the content.
-    fn record(&mut self) -> Option<(String, u16, Self)> {
-        let (owner, kind) = (self.name()?, self.word()?);
+impl Signature {
+    /// `entry` is the last record of `message`.
+    fn parse(mut header: Header, entry: &Entry, message: &[u8]) -> Option<Self> {
+        let RData::TSIG(tsig) = entry.content(message)? else { return None };
+        header.metadata.id = tsig.oid;
+        header.counts.additionals = header.counts.additionals.checked_sub(1)?;
+        let mut unsigned = header.to_bytes().ok()?;
+        unsigned.extend_from_slice(message.get(HEADER..entry.start)?);
+        Some(Self { message: unsigned, tsig })
+    }
+}
+
+/// A record whose content is not decoded yet.
+struct Entry {
+    /// Its offset in the message.
+    start: usize,
+    owner: Name,
+    kind: RecordType,
+}
+
+impl Entry {
+    /// Moves the decoder behind the next record.
+    fn skip(decoder: &mut BinDecoder<'_>) -> Option<Self> {
+        let start = decoder.index();
+        let owner = Name::read(decoder).ok()?;
+        let kind = RecordType::read(decoder).ok()?;
         // The class and the TTL.
-        self.take(6)?;
-        let (length, at) = (self.word()?, self.at);
-        self.take(length.into())?;
-        Some((owner, kind, Self { message: self.message.get(..self.at)?, at }))
+        decoder.read_slice(6).ok()?;
+        let length = decoder.read_u16().ok()?.unverified();
+        decoder.read_slice(length.into()).ok()?;
+        Some(Self { start, owner, kind })
     }
 
-    /// Reads the content of the TSIG record that begins at `start`, after so many other additional records.
-    fn signature(&mut self, start: usize, others: u16) -> Option<Signature> {
-        self.name()?;
-        let (timers, length) = (u64::from_be_bytes(self.array()?), self.word()?);
-        let (mac, id) = (self.take(length.into())?.to_vec(), self.take(2)?);
-        let (header, body) = (self.message.get(2..10)?, self.message.get(12..start)?);
-        let message = [id, header, others.to_be_bytes().as_slice(), body].concat();
-        Some(Signature { message, timers, mac, error: self.word()? })
+    fn content(&self, message: &[u8]) -> Option<RData> {
+        let mut decoder = BinDecoder::new(message);
+        decoder.read_slice(self.start).ok()?;
+        Some(<Record>::read(&mut decoder).ok()?.data)
     }
+}
+
+/// A name in lower case, without the last dot.
+fn name_text(name: &Name) -> String {
+    let labels = name.iter().map(|label| label.iter().copied().map(letter).collect::<String>());
+    labels.collect::<Vec<_>>().join(".")
 }
 
 /// A byte of a label. A dot in a label must not look like the end of it.
