@@ -2,14 +2,21 @@
 
 use std::time::Duration;
 
-use aws_lc_rs::signature::{self, RsaParameters, RsaPublicKeyComponents};
-use aws_lc_rs::signature::{UnparsedPublicKey, VerificationAlgorithm};
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use serde_json::Value;
+use jsonwebtoken::errors::ErrorKind;
+use jsonwebtoken::{Algorithm, DecodingKey, Validation, decode, decode_header};
+use serde_json::{Value, json};
 
 /// The seconds by which the clocks of the provider and of this node may differ.
 const SKEW: u64 = 60;
+/// The accepted algorithms. All of them have a public key (RFC 7518, 3.1).
+const ALGORITHMS: [Algorithm; 6] = [
+    Algorithm::RS256,
+    Algorithm::RS384,
+    Algorithm::RS512,
+    Algorithm::PS256,
+    Algorithm::ES256,
+    Algorithm::ES384,
+];
 
 /// The values that a token must have.
 pub(super) struct Expected<'a> {
@@ -20,77 +27,80 @@ pub(super) struct Expected<'a> {
     pub(super) now: u64,
 }
 
-/// An algorithm with a public key (RFC 7518, 3.1).
-enum Algorithm {
-    Rsa(&'static RsaParameters),
-    /// With the name of the curve.
-    Curve(&'static str, &'static dyn VerificationAlgorithm),
-}
-
-impl Algorithm {
-    fn named(name: &str) -> Option<Self> {
-        Some(match name {
-            "RS256" => Self::Rsa(&signature::RSA_PKCS1_2048_8192_SHA256),
-            "RS384" => Self::Rsa(&signature::RSA_PKCS1_2048_8192_SHA384),
-            "RS512" => Self::Rsa(&signature::RSA_PKCS1_2048_8192_SHA512),
-            "PS256" => Self::Rsa(&signature::RSA_PSS_2048_8192_SHA256),
-            "ES256" => Self::Curve("P-256", &signature::ECDSA_P256_SHA256_FIXED),
-            "ES384" => Self::Curve("P-384", &signature::ECDSA_P384_SHA384_FIXED),
-            _ => return None,
-        })
-    }
-
-    /// Whether a key (RFC 7517) has signed the message.
-    fn verifies(&self, key: &Value, message: &[u8], proof: &[u8]) -> bool {
-        let number = |name: &str| key[name].as_str().and_then(decode).unwrap_or_default();
-        match *self {
-            Self::Rsa(parameters) => {
-                let public = RsaPublicKeyComponents { n: number("n"), e: number("e") };
-                key["kty"] == "RSA" && public.verify(parameters, message, proof).is_ok()
-            }
-            Self::Curve(curve, algorithm) => {
-                // An uncompressed point (SEC 1, 2.3.3).
-                let point = [vec![4], number("x"), number("y")].concat();
-                let public = UnparsedPublicKey::new(algorithm, point);
-                key["crv"] == curve && public.verify(message, proof).is_ok()
-            }
-        }
-    }
-}
-
 /// Returns the claims of a valid token. An error continues the words "the ID token".
 pub(super) fn verify(
     token: &str,
     keys: &[Value],
     expected: &Expected<'_>,
 ) -> Result<Value, String> {
-    let malformed = "is no signed JWT: switch its encryption off at the provider";
-    let json = |part: &str| serde_json::from_slice::<Value>(&decode(part)?).ok();
-    let (message, proof) = token.rsplit_once('.').ok_or(malformed)?;
-    let (header, claims) = message.split_once('.').ok_or(malformed)?;
-    let (Some(header), Some(claims), Some(proof)) = (json(header), json(claims), decode(proof))
-    else {
-        return Err(malformed.to_owned());
-    };
-    let name = &header["alg"];
-    let algorithm = name.as_str().and_then(Algorithm::named).ok_or_else(|| {
-        format!("has the algorithm {name}: let the provider sign with RS256 or ES256")
+    let algorithm = algorithm_of(token)?;
+    let mut validation = Validation::new(algorithm);
+    validation.set_audience(&[expected.client]);
+    validation.set_required_spec_claims(&["aud"]);
+    // The library would use this node's clock instead of the time of the cluster.
+    validation.validate_exp = false;
+    for key in keys.iter().filter_map(|key| public_key(key, algorithm)) {
+        match decode::<Value>(token, &key, &validation) {
+            Ok(data) => return expected.fault(&data.claims).map_or(Ok(data.claims), Err),
+            Err(error) if is_about_audience(error.kind()) => return Err(expected.other_audience()),
+            Err(_) => {}
+        }
+    }
+    Err("has no signature by a key that the provider publishes".to_owned())
+}
+
+/// The algorithm in the header of a token, if the header is acceptable.
+fn algorithm_of(token: &str) -> Result<Algorithm, String> {
+    let advice = "let the provider sign with RS256 or ES256";
+    let header = decode_header(token).map_err(|error| match error.kind() {
+        ErrorKind::Json(_) => format!("has an unknown algorithm or a malformed header: {advice}"),
+        _ => "is no signed JWT: switch its encryption off at the provider".to_owned(),
     })?;
-    if let Some(extensions) = header.get("crit") {
-        return Err(format!("needs the extensions {extensions}: switch them off at the provider"));
+    if !ALGORITHMS.contains(&header.alg) {
+        return Err(format!("has the algorithm {:?}: {advice}", header.alg));
     }
-    let has_signed = |key: &Value| {
-        key.get("use").is_none_or(|it| it == "sig")
-            && key.get("alg").is_none_or(|it| it == name)
-            && algorithm.verifies(key, message.as_bytes(), &proof)
-    };
-    if !keys.iter().any(has_signed) {
-        return Err("has no signature by a key that the provider publishes".to_owned());
+    if let Some(extensions) = header.crit {
+        return Err(format!(
+            "needs the extensions {extensions:?}: switch them off at the provider"
+        ));
     }
-    expected.fault(&claims).map_or(Ok(claims), Err)
+    Ok(header.alg)
+}
+
+/// Reads a published key (RFC 7517). `None`: it is not for signatures with this algorithm.
+fn public_key(key: &Value, algorithm: Algorithm) -> Option<DecodingKey> {
+    let is_meant = key.get("use").is_none_or(|it| it == "sig")
+        && key.get("alg").is_none_or(|it| *it == json!(algorithm));
+    if !is_meant {
+        return None;
+    }
+    // Some providers pad the numbers.
+    let number = |name: &str| Some(key[name].as_str()?.trim_end_matches('='));
+    match (algorithm, key["kty"].as_str(), key["crv"].as_str()) {
+        (Algorithm::ES256, _, Some("P-256")) | (Algorithm::ES384, _, Some("P-384")) => {
+            DecodingKey::from_ec_components(number("x")?, number("y")?).ok()
+        }
+        (
+            Algorithm::RS256 | Algorithm::RS384 | Algorithm::RS512 | Algorithm::PS256,
+            Some("RSA"),
+            _,
+        ) => DecodingKey::from_rsa_components(number("n")?, number("e")?).ok(),
+        _ => None,
+    }
+}
+
+/// Whether a token has a valid signature, but not the client in `aud`, the only claim that the
+/// library checks here.
+fn is_about_audience(error: &ErrorKind) -> bool {
+    matches!(error, ErrorKind::InvalidAudience | ErrorKind::MissingRequiredClaim(_))
 }
 
 impl Expected<'_> {
+    fn other_audience(&self) -> String {
+        format!("is for another audience than the client {}", self.client)
+    }
+
+    /// Checks the claims that the library has left.
     fn fault(&self, claims: &Value) -> Option<String> {
         let Self { issuer, client, nonce, now } = *self;
         let audiences = texts(&claims["aud"]);
@@ -100,8 +110,8 @@ impl Expected<'_> {
         let time = |name: &str| exact(name).unwrap_or_default().as_secs();
         Some(if claims["iss"] != issuer {
             format!("has the issuer {}, not {issuer}", claims["iss"])
-        } else if !is_ours || !audiences.contains(&client) {
-            format!("is for another audience than the client {client}")
+        } else if !is_ours {
+            self.other_audience()
         } else if time("exp").saturating_add(SKEW) <= now || time("nbf") > now + SKEW {
             "has expired or is not yet valid: check the clocks of the provider and the cluster"
                 .to_owned()
@@ -119,8 +129,4 @@ impl Expected<'_> {
 pub(super) fn texts(claim: &Value) -> Vec<&str> {
     let all = claim.as_array().map_or(std::slice::from_ref(claim), Vec::as_slice);
     all.iter().filter_map(Value::as_str).collect()
-}
-
-fn decode(text: &str) -> Option<Vec<u8>> {
-    URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')).ok()
 }
