@@ -8,12 +8,12 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use aws_lc_rs::digest::{Context, SHA256};
 use http_body_util::StreamBody;
 use hyper::StatusCode;
 use hyper::body::{Bytes, Frame};
 use nix::errno::Errno;
 use nix::unistd::{Whence, lseek};
-use ring::digest::{Context, SHA256};
 use serde::de::DeserializeOwned;
 use trilith_core::cluster::vms::extents::{self, BLOCK, LONGEST};
 
