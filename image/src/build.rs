@@ -34,9 +34,9 @@ use std::path::PathBuf;
 use std::thread;
 
 use anyhow::{Context, Result, anyhow, bail};
-use trilith_core::types::architecture::Architecture;
-pub(crate) use trilith_core::types::names::hex;
-use trilith_core::types::version::Version;
+use trilith_types::architecture::Architecture;
+pub(crate) use trilith_types::names::hex;
+use trilith_types::version::Version;
 
 use self::artifacts::Artifacts;
 use self::disk::Parts;

@@ -30,13 +30,14 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, ensure};
 use clap::{Args, Subcommand};
 use time::OffsetDateTime;
-use trilith_core::cluster::apply::coordinators::{Coordinators, with_coordinators};
-use trilith_core::config::bundle::{Bundle, BundleError, Edition, reset};
-use trilith_core::config::cluster_file::{Config, Node};
-use trilith_core::config::operators::{self, Right};
-use trilith_core::config::recovery::{Kit, holders};
-use trilith_core::config::secrets::Secret;
-use trilith_core::types::names::{NodeId, SecretName};
+use trilith_cluster::apply::coordinators::{Coordinators, with_coordinators};
+use trilith_config::bundle::{Bundle, BundleError, reset};
+use trilith_config::cluster_file::{Config, Node};
+use trilith_config::edition::Edition;
+use trilith_config::operators::{self, Right};
+use trilith_config::recovery::{Kit, holders};
+use trilith_config::secrets::Secret;
+use trilith_types::names::{NodeId, SecretName};
 
 use crate::exit::{self, Exit};
 use crate::output::write_private;
@@ -127,7 +128,7 @@ impl Cluster {
     /// Reads a cluster file. If it has errors, prints them and returns the exit code.
     pub(crate) fn read(file: &Path) -> anyhow::Result<Result<Self, Exit>> {
         let text = config::read(file)?;
-        match trilith_core::config::cluster_file::load(&text) {
+        match trilith_config::cluster_file::load(&text) {
             Ok(config) => Ok(Ok(Self { file: file.to_owned(), text, config })),
             Err(problems) => {
                 config::complain(file, &text, &problems)?;
@@ -139,7 +140,7 @@ impl Cluster {
     /// Reads a cluster file, but never standard input, and prints nothing. `None`: it is missing or has errors.
     pub(crate) fn read_quietly(file: &Path) -> Option<Self> {
         let text = file.is_file().then(|| config::read(file).ok()).flatten()?;
-        let config = trilith_core::config::cluster_file::load(&text).ok()?;
+        let config = trilith_config::cluster_file::load(&text).ok()?;
         Some(Self { file: file.to_owned(), text, config })
     }
 

@@ -26,8 +26,8 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
-use trilith_core::types::names::Channel;
-use trilith_core::types::version::Version;
+use trilith_types::names::Channel;
+use trilith_types::version::Version;
 
 use crate::cluster::vault::Unlock;
 use crate::exit::Exit;

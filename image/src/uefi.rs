@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result, bail};
 use object::read::pe::PeFile64;
 use object::{Object as _, ReadCache};
-use trilith_core::types::architecture::Architecture;
+use trilith_types::architecture::Architecture;
 
 /// The architecture of the program in this file.
 pub(crate) fn architecture(path: &Path) -> Result<Architecture> {

@@ -4,7 +4,7 @@ use std::ffi::OsStr;
 
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{Arg, Command};
-use trilith_core::types::names::{ByteSize, Unit};
+use trilith_types::names::{ByteSize, Unit};
 
 /// Parses the size of a disk, and rounds it up to whole sectors.
 pub(crate) fn disk_bytes(text: &str) -> Result<ByteSize, String> {

@@ -11,7 +11,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use trilith_core::config::recovery::Code;
+use trilith_config::recovery::Code;
 use trilith_golden::{compare, repository};
 
 /// The prefix of a command line.

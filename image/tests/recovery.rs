@@ -11,8 +11,8 @@ use std::process::Command;
 use age::secrecy::ExposeSecret as _;
 use serde_yaml::Value;
 use tempfile::TempDir;
-use trilith_core::config::bundle::Bundle;
-use trilith_core::config::recovery::Kit;
+use trilith_config::bundle::Bundle;
+use trilith_config::recovery::Kit;
 use trilith_repository::{Folder, Meter, Repository};
 
 /// A folder with two identities of age, `old` and `new`, and their recipients in `old.pub` and `new.pub`.

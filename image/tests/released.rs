@@ -11,12 +11,13 @@ use std::process::{Command, Output};
 use std::{fs, io};
 
 use serde_yaml::Value;
-use trilith_core::cluster::backups::{Header, State};
-use trilith_core::cluster::vms::{NodeVms, Vm, format};
-use trilith_core::config::bundle::Bundle;
-use trilith_core::config::secrets::services::{Entry, LibvirtUse};
-use trilith_core::types::backups::Keep;
+use trilith_cluster::backups::{Header, State};
+use trilith_cluster::records::format;
+use trilith_cluster::vms::{NodeVms, Vm};
+use trilith_config::bundle::Bundle;
+use trilith_config::secrets::services::{Entry, LibvirtUse};
 use trilith_repository::{BLOCK, Folder, Meter, Repository, Source, Store as _};
+use trilith_types::backups::Keep;
 
 fn released(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/released/511b983").join(name)

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result};
 use tempfile::NamedTempFile;
-use trilith_core::cluster::vms::api::VmView;
+use trilith_cluster::vms::api::VmView;
 use trilith_tests::api::{COUNTER, prepare, trilith};
 use trilith_tests::command::{run, sh};
 use trilith_tests::lab::{Lab, Spec};

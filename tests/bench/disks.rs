@@ -1,7 +1,7 @@
 //! Measures QEMU's driver for Ceph against `rbd bench`, with and without tcmalloc. No guest runs, so this needs no KVM.
 
 use anyhow::Result;
-use trilith_core::node::vms::definition::ALLOCATOR;
+use trilith_node::vms::definition::ALLOCATOR;
 use trilith_tests::api::cluster;
 use trilith_tests::lab::Container;
 

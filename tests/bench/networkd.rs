@@ -2,10 +2,10 @@
 
 use std::fmt::Write;
 
-use trilith_core::config::cluster_file::{
+use trilith_config::cluster_file::{
     BalanceHash, BondMode, LacpRate, Link, LinkKind, NicChoice, Node,
 };
-use trilith_core::types::names::IfName;
+use trilith_types::names::IfName;
 
 /// The names of the files in /run/systemd/network, and their contents.
 pub(crate) fn files(node: &Node) -> Vec<(String, String)> {

@@ -5,9 +5,9 @@ use std::thread;
 use std::time::Instant;
 
 use anyhow::{Result, anyhow};
-use trilith_core::types::status::NodeStatus;
 use trilith_tests::lab::{Container, Lab, Spec, Wait};
 use trilith_tests::quorums::{PATIENCE, all_formed, start};
+use trilith_types::status::NodeStatus;
 
 use crate::idle::{self, Idle};
 use crate::table::{Table, seconds};

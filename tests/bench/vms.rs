@@ -5,7 +5,7 @@ use std::{fs, thread};
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
-use trilith_core::node::services::owned::libvirt::SECRETS;
+use trilith_node::services::owned::libvirt::SECRETS;
 use trilith_tests::api::{COUNTER, ask, cluster, curl, trilith};
 use trilith_tests::artifact;
 use trilith_tests::command::run;

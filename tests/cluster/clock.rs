@@ -5,11 +5,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use trilith_core::types::status::State;
 use trilith_tests::api::{COUNTER, prepare, trilith};
 use trilith_tests::failover::{is_ready, ready};
 use trilith_tests::lab::{Lab, Spec};
 use trilith_tests::quorums::{PATIENCE, leader, sql, start, subject};
+use trilith_types::status::State;
 
 use crate::vms::{process, vms};
 

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use serde_yaml::Value;
-use trilith_core::config::cluster_file::{NetworkName, Role};
+use trilith_config::cluster_file::{NetworkName, Role};
 use trilith_tests::command::{output, run};
 use trilith_tests::lab::{Container, Cut, Lab};
 use trilith_tests::quorums::{PATIENCE, address, all_formed, leader, subject};

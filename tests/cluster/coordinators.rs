@@ -6,13 +6,13 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use tempfile::NamedTempFile;
-use trilith_core::types::names::NodeId;
-use trilith_core::types::version::Version;
 use trilith_tests::artifact;
 use trilith_tests::clients::writers::Writers;
 use trilith_tests::command::run;
 use trilith_tests::lab::{Container, Lab, Spec, Wait, text};
 use trilith_tests::quorums::{PATIENCE, all_formed, ceph, formed};
+use trilith_types::names::NodeId;
+use trilith_types::version::Version;
 
 use crate::say;
 

@@ -5,7 +5,7 @@ use std::fs;
 use anyhow::{Context as _, Result, ensure};
 use serde_yaml::Value;
 use tempfile::NamedTempFile;
-use trilith_core::cluster::discover::copies::FOUR;
+use trilith_protocol::discover::copies::FOUR;
 use trilith_tests::artifact;
 use trilith_tests::lab::{Container, Lab, Spec};
 use trilith_tests::quorums::{PATIENCE, ceph, start};

@@ -7,7 +7,6 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use trilith_core::types::vms::Firmware;
 use trilith_tests::alone::one_node;
 use trilith_tests::api::{ask, trilith};
 use trilith_tests::artifact;
@@ -16,6 +15,7 @@ use trilith_tests::lab::{Lab, Wait};
 use trilith_tests::program::Program;
 use trilith_tests::quorums::PATIENCE;
 use trilith_tests::scenarios::Scenarios;
+use trilith_types::vms::Firmware;
 
 use crate::say;
 use crate::vms::{refused, vm};

@@ -24,7 +24,7 @@ fn up(nodes: usize) -> Result<Lab> {
 }
 
 fn network_stands(node: &Container<'_>) -> Result<()> {
-    let stands = |status: &trilith_core::types::status::NodeStatus| {
+    let stands = |status: &trilith_types::status::NodeStatus| {
         status.subjects.get("network").is_some_and(|network| network.has_converged)
     };
     node.wait_status("its network stands", BOOT, stands).map(drop)

@@ -9,11 +9,11 @@ use anyhow::{Context as _, Result, bail, ensure};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use serde_yaml::Value;
-use trilith_core::types::status::{NodeStatus, State};
 use trilith_tests::counter::disk;
 use trilith_tests::lab::{Container, Lab, Spec};
 use trilith_tests::quorums::{PATIENCE, ceph, coordinators, start, subject};
 use trilith_tests::scenarios::Scenarios;
+use trilith_types::status::{NodeStatus, State};
 
 use crate::disks::{
     Disk, an_osd_that_crashes_stays_down_until_it_is_started,

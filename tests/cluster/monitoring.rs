@@ -3,9 +3,10 @@
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
-use trilith_core::cluster::alerts::api::AlertList;
-use trilith_core::cluster::alerts::messages::Event;
-use trilith_core::cluster::overview::{Cause, Overview};
+use trilith_cluster::alerts::api::AlertList;
+use trilith_cluster::alerts::messages::Event;
+use trilith_cluster::overview::Overview;
+use trilith_cluster::problems::Cause;
 use trilith_tests::api::{COUNTER, ask, prepare, trilith};
 use trilith_tests::command::output;
 use trilith_tests::lab::{Lab, Spec};

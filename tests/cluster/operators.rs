@@ -6,11 +6,11 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use trilith_core::node::diagnosis::disks::Disk;
-use trilith_core::node::diagnosis::net::Net;
-use trilith_core::types::status::NodeStatus;
+use trilith_node::diagnosis::disks::Disk;
+use trilith_node::diagnosis::net::Net;
 use trilith_tests::command::{output, run};
 use trilith_tests::lab::{Container, Lab, Spec};
+use trilith_types::status::NodeStatus;
 
 use crate::closed::secrets_of;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
-use trilith_core::node::render::rollout::settings::{ACCOUNT, SETTINGS, Settings};
+use trilith_node::render::rollout::settings::{ACCOUNT, SETTINGS, Settings};
 use trilith_tests::lab::{Container, Lab, Spec};
 use trilith_tests::quorums::{formed, start};
 use trilith_zookeeper::{Options, session};

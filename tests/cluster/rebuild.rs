@@ -4,8 +4,8 @@ use std::fs;
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use trilith_core::cluster::vms::api::ViewState;
-use trilith_core::cluster::vms::storage::PROGRAM;
+use trilith_cluster::vms::api::ViewState;
+use trilith_cluster::vms::storage::PROGRAM;
 use trilith_tests::api::{COUNTER, add_image, trilith};
 use trilith_tests::command::run;
 use trilith_tests::lab::{Lab, Wait};

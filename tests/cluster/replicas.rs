@@ -1,9 +1,10 @@
 //! A VM that is replicated between two clusters of one node, moves in both directions, and is promoted during a split.
 
 use anyhow::{Context as _, Result, ensure};
-use trilith_core::cluster::replicas::api::ReplicaState::{Source, Superseded};
-use trilith_core::cluster::replicas::peers::Invitation;
-use trilith_core::cluster::vms::storage::{Command, PROGRAM};
+use trilith_cluster::replicas::api::ReplicaState::{Source, Superseded};
+use trilith_cluster::replicas::peers::Invitation;
+use trilith_cluster::vms::storage::PROGRAM;
+use trilith_protocol::volumes::Command;
 use trilith_tests::api::{COUNTER, add_image, curl};
 use trilith_tests::command::run;
 use trilith_tests::counter;

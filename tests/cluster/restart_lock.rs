@@ -4,11 +4,11 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
-use trilith_core::types::status::State;
 use trilith_tests::lab::{Container, Lab};
 use trilith_tests::quorums::{
     PATIENCE, address, all_formed, database_leader, leader, nodes, subject,
 };
+use trilith_types::status::State;
 
 use crate::say;
 

@@ -4,11 +4,11 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use trilith_core::types::status::{NodeStatus, State};
 use trilith_tests::artifact;
 use trilith_tests::cluster::Cluster;
 use trilith_tests::lab::{Container, Lab, Spec};
 use trilith_tests::quorums::PATIENCE;
+use trilith_types::status::{NodeStatus, State};
 
 /// The longest time from power-on until the agent has read its bundle and the network has converged.
 const BOOT: Duration = Duration::from_mins(1);

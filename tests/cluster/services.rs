@@ -6,8 +6,8 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use trilith_core::types::status::{NodeStatus, State};
 use trilith_tests::lab::{Container, Lab, Spec, now, text};
+use trilith_types::status::{NodeStatus, State};
 
 /// The longest time from power-on until a node's services run.
 const BOOT: Duration = Duration::from_mins(2);

@@ -3,8 +3,8 @@
 use std::process::Command;
 
 use anyhow::{Context as _, Result};
-use trilith_core::cluster::vms::storage::PROGRAM;
-use trilith_core::cluster::vms::volume::VolumeView;
+use trilith_cluster::vms::storage::PROGRAM;
+use trilith_cluster::vms::volume::VolumeView;
 use trilith_tests::api::trilith;
 use trilith_tests::command::run;
 use trilith_tests::lab::{Container, Lab};

@@ -11,7 +11,7 @@ use std::time::Instant;
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_yaml::Value;
 use tempfile::NamedTempFile;
-use trilith_core::cluster::backups::Backup;
+use trilith_cluster::backups::Backup;
 use trilith_tests::api::{prepare, trilith};
 use trilith_tests::command::{attempt, run};
 use trilith_tests::failover::runs_elsewhere;

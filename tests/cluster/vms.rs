@@ -8,7 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use trilith_core::cluster::vms::api::{ViewState, VmView};
+use trilith_cluster::vms::api::{ViewState, VmView};
 use trilith_tests::api::{COUNTER as LIKE, add_image, cluster, trilith};
 use trilith_tests::counter;
 use trilith_tests::lab::{Container, Lab, Wait};

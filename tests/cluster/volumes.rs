@@ -4,8 +4,10 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
-use trilith_core::cluster::vms::storage::{Command, GroupCommand, PROGRAM};
-use trilith_core::node::ceph::pools::answer::Reply;
+use trilith_cluster::vms::storage::PROGRAM;
+use trilith_node::ceph::pools::answer::Reply;
+use trilith_protocol::volumes::Command;
+use trilith_protocol::volumes::groups::GroupCommand;
 use trilith_tests::lab::Container;
 
 use crate::say;

@@ -15,7 +15,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 use tempfile::TempDir;
-use trilith_core::node::render::ports::MIGRATION;
+use trilith_node::ports::MIGRATION;
 use trilith_tests::artifact::{program, repository};
 use trilith_tests::cluster::Cluster;
 use trilith_tests::command::{output, run, sh};

@@ -12,7 +12,7 @@ use anyhow::{Context as _, Result, ensure};
 use gpt::disk::LogicalBlockSize;
 use gpt::{GptConfig, partition_types};
 use serde_json::Value;
-use trilith_core::cluster::discover::{FILE, PORT};
+use trilith_protocol::discover::{FILE, PORT};
 use trilith_tests::artifact::{program, repository};
 use trilith_tests::cluster::Cluster;
 use trilith_tests::command::{run, sh};

@@ -12,13 +12,13 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use nix::sys::socket::{
     AddressFamily, SockFlag, SockType, SockaddrStorage, bind, connect, setsockopt, socket, sockopt,
 };
-use trilith_core::config::cluster_file;
-use trilith_core::node::desired;
-use trilith_core::node::services::owned::firewall;
-use trilith_core::types::names::NodeId;
+use trilith_config::cluster_file;
+use trilith_node::desired;
+use trilith_node::services::owned::firewall;
 use trilith_tests::artifact::repository;
 use trilith_tests::command::sh;
 use trilith_tests::network::{Neighbour, Network};
+use trilith_types::names::NodeId;
 
 /// Node 1 of the lab's cluster file, on the cluster network.
 const NODE: [&str; 2] = ["10.30.1.1", "fd30:1::1"];

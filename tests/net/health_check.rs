@@ -13,14 +13,14 @@ use anyhow::{Context as _, Result, ensure};
 use nix::sys::signal::Signal;
 use nix::time::{ClockId, clock_gettime};
 use serde_json::Value;
-use trilith_core::lifecycle::health_check::LIMIT;
-use trilith_core::types::status::trial::{
-    FailedList, Spent, TrialFailure, TrialReport, TrialState, Verdict,
-};
+use trilith_lifecycle::health_check::LIMIT;
 use trilith_tests::artifact::program;
 use trilith_tests::command::run;
 use trilith_tests::network::Network;
 use trilith_tests::program::{PATIENCE, Program};
+use trilith_types::status::trial::{
+    FailedList, Spent, TrialFailure, TrialReport, TrialState, Verdict,
+};
 
 use crate::agent::{Agent, Node};
 

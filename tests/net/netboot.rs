@@ -10,7 +10,7 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
 use tempfile::TempDir;
-use trilith_core::config::bundle::Bundle;
+use trilith_config::bundle::Bundle;
 use trilith_tests::artifact::{self, program};
 use trilith_tests::cluster::Cluster;
 use trilith_tests::command::sh;

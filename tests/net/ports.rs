@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use nix::sys::signal::Signal;
-use trilith_core::types::names::MacAddr;
-use trilith_core::types::networks::catalog::{Finding, Routing};
 use trilith_tests::command::sh;
 use trilith_tests::quorums::within;
+use trilith_types::names::MacAddr;
+use trilith_types::networks::catalog::{Finding, Routing};
 
 mod frames; // the frames of a VM
 mod node; // the node with its links

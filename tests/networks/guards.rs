@@ -3,9 +3,9 @@
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use anyhow::{Result, ensure};
-use trilith_core::node::vm_networks::names;
-use trilith_core::types::names::MacAddr;
-use trilith_core::types::networks::catalog::Finding;
+use trilith_node::vm_networks::names;
+use trilith_types::names::MacAddr;
+use trilith_types::networks::catalog::Finding;
 
 use crate::traffic::{self, Frames, Stream, contains, frame, ipv4, ipv6, refused, udp};
 use crate::world::{Guest, NODES, OUTSIDE, World, until};

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
-use trilith_core::node::vm_networks::names;
-use trilith_core::node::vms::definition;
-use trilith_core::types::names::MacAddr;
+use trilith_node::vm_networks::names;
+use trilith_node::vms::definition;
 use trilith_tests::qmp::Qmp;
+use trilith_types::names::MacAddr;
 
 use crate::moves::is_known;
 use crate::namespace::{Namespace, Running};

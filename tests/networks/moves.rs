@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, bail, ensure};
 use serde_json::json;
-use trilith_core::node::vm_networks::names;
-use trilith_core::types::networks::catalog::REPORT;
+use trilith_node::vm_networks::names;
+use trilith_types::networks::catalog::REPORT;
 
 use crate::namespace::Namespace;
 use crate::traffic::{SILENCE, Stream, ask, refused};

@@ -5,9 +5,9 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
-use trilith_core::cluster::keeper::filter::{Edit, Table};
-use trilith_core::types::names::MacAddr;
 use trilith_nftables::{Nftables, Sets};
+use trilith_protocol::keeper::filter::{Edit, Table};
+use trilith_types::names::MacAddr;
 
 use crate::services::offers;
 use crate::traffic::{Frames, SILENCE, Stream, contains, frame};

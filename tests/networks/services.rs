@@ -5,8 +5,8 @@ use std::thread;
 
 use anyhow::{Result, ensure};
 use serde_json::Value;
-use trilith_core::node::vm_networks::{answers, names};
-use trilith_core::types::networks::catalog;
+use trilith_node::vm_networks::{answers, names};
+use trilith_types::networks::catalog;
 
 use crate::traffic::{Frames, SILENCE, ask, contains, ipv6, udp};
 use crate::world::{KEY, World, until};

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use nix::ifaddrs::getifaddrs;
 use nix::sys::socket::{self, AddressFamily, LinkAddr, MsgFlags, SockFlag, SockProtocol, SockType};
-use trilith_core::types::names::MacAddr;
+use trilith_types::names::MacAddr;
 
 use crate::namespace::Namespace;
 use crate::world::until;

@@ -6,16 +6,16 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
-use trilith_core::cluster::vms::{Start, Vm};
-use trilith_core::config::bundle::Bundle;
-use trilith_core::node::render::Size;
-use trilith_core::node::services::owned::{firewall, frr, networks};
-use trilith_core::node::vm_networks::names;
-use trilith_core::node::{desired, vms::definition};
-use trilith_core::types::names::{MacAddr, NetName, NodeId};
-use trilith_core::types::networks::catalog::{self, Catalog, Report};
-use trilith_core::types::networks::{Records, Site};
-use trilith_core::types::vms::{Nic, Spec};
+use trilith_cluster::vms::{Start, Vm};
+use trilith_config::bundle::Bundle;
+use trilith_node::render::Size;
+use trilith_node::services::owned::{firewall, frr, networks};
+use trilith_node::vm_networks::names;
+use trilith_node::{desired, vms::definition};
+use trilith_types::names::{MacAddr, NetName, NodeId};
+use trilith_types::networks::catalog::{self, Catalog, Report};
+use trilith_types::networks::{Records, Site};
+use trilith_types::vms::{Nic, Spec};
 
 use crate::namespace::{Namespace, Running};
 use crate::traffic::{self, Frames};

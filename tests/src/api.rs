@@ -5,7 +5,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
-use trilith_core::config::operators;
+use trilith_config::operators;
 
 use crate::command::run;
 use crate::counter;

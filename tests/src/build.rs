@@ -9,8 +9,8 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result};
 use tempfile::TempDir;
-use trilith_core::lifecycle::release::frames;
-use trilith_core::types::names::RootHash;
+use trilith_lifecycle::release::frames;
+use trilith_types::names::RootHash;
 
 use crate::command::run;
 use crate::loops::Loop;

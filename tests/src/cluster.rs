@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context, Result};
-use trilith_core::config::cluster_file::{LinkKind, NicChoice, Node};
-use trilith_core::types::names::IfName;
+use trilith_config::cluster_file::{LinkKind, NicChoice, Node};
+use trilith_types::names::IfName;
 
 pub use trilith_lab::cluster::{Cluster, peer_addresses, pings};
 

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use tempfile::NamedTempFile;
-use trilith_core::cluster::fencing::Availability;
-use trilith_core::cluster::vms::api::VmView;
+use trilith_cluster::fencing::Availability;
+use trilith_cluster::vms::api::VmView;
 
 use crate::api::{prepare, trilith};
 use crate::lab::{Container, Lab, Spec};

@@ -12,7 +12,7 @@ use gpt::disk::LogicalBlockSize;
 use gpt::partition_types::EFI;
 use nix::errno::Errno;
 use nix::unistd::{Whence, lseek};
-use trilith_core::types::names::hex;
+use trilith_types::names::hex;
 
 use crate::artifact;
 use crate::command::run;

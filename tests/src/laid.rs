@@ -10,8 +10,8 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 use gpt::GptConfig;
 use gpt::partition::Partition;
-use trilith_core::lifecycle::release::Manifest;
-use trilith_core::types::names::RootHash;
+use trilith_lifecycle::release::Manifest;
+use trilith_types::names::RootHash;
 
 use crate::artifact;
 use crate::command::run;

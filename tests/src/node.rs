@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use tempfile::TempDir;
-use trilith_core::types::status::{NodeStatus, State};
+use trilith_types::status::{NodeStatus, State};
 
 use crate::artifact;
 use crate::cluster::{Cluster, cable, pings};

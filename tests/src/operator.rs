@@ -10,8 +10,8 @@ use age::secrecy::ExposeSecret as _;
 use anyhow::{Context as _, Result, anyhow, ensure};
 use serde_yaml::Value;
 use tempfile::TempDir;
-use trilith_core::lifecycle::release::{Manifest, Part};
-use trilith_core::types::version::Version;
+use trilith_lifecycle::release::{Manifest, Part};
+use trilith_types::version::Version;
 
 use crate::artifact;
 use crate::command::{output, run};

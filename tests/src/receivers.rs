@@ -4,8 +4,8 @@ use std::fs::{self, File};
 use std::io::Write as _;
 
 use anyhow::{Result, ensure};
-use trilith_core::cluster::alerts::messages::{Event, Message, Notice};
-use trilith_core::node::render::monitor::snmp_engine;
+use trilith_cluster::alerts::messages::{Event, Message, Notice};
+use trilith_node::render::monitor::snmp_engine;
 
 use crate::command::run;
 use crate::lab::Lab;

@@ -10,7 +10,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use trilith_core::config::operators::{PORT, addresses};
+use trilith_config::operators::{PORT, addresses};
 
 use crate::artifact;
 use crate::cluster::Cluster;

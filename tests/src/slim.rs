@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, Result};
-use trilith_core::lifecycle::slots::ESP;
-use trilith_core::types::architecture::Architecture;
-use trilith_core::types::names::RootHash;
-use trilith_core::types::version::Version;
+use trilith_lifecycle::slots::ESP;
+use trilith_types::architecture::Architecture;
+use trilith_types::names::RootHash;
+use trilith_types::version::Version;
 
 use crate::artifact;
 use crate::command::run;

@@ -4,8 +4,8 @@ use std::fmt;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use trilith_core::lifecycle::release::Manifest;
-use trilith_core::types::version::Version;
+use trilith_lifecycle::release::Manifest;
+use trilith_types::version::Version;
 
 use crate::machine::REACTION;
 use crate::node::Node;

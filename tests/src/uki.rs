@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result};
 use object::read::pe::PeFile64;
 use object::{Object as _, ObjectSection as _};
-use trilith_core::types::version::Version;
+use trilith_types::version::Version;
 
 use crate::command::run;
 use crate::machine::in_tools;

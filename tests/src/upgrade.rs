@@ -8,8 +8,8 @@ use anyhow::{Context as _, Result, bail, ensure};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use serde_yaml::Value;
-use trilith_core::lifecycle::boot::Name;
-use trilith_core::types::version::Version;
+use trilith_lifecycle::boot::Name;
+use trilith_types::version::Version;
 
 pub use trilith_lab::absence::Absence;
 

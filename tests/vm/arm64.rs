@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use trilith_core::types::architecture::Architecture;
 use trilith_tests::artifact;
 use trilith_tests::cluster::Cluster;
 use trilith_tests::command::run;
@@ -15,6 +14,7 @@ use trilith_tests::operator::{Operator, version};
 use trilith_tests::server::Server;
 use trilith_tests::trip::Trip;
 use trilith_tests::upgrade::Absence;
+use trilith_types::architecture::Architecture;
 
 use crate::discover::LESS_COMPILING;
 use crate::encrypted_var::hypervisor;

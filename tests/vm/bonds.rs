@@ -1,12 +1,12 @@
 //! Tests bonds and VLANs, including NICs that are unplugged and plugged in again.
 
 use anyhow::Result;
-use trilith_core::types::status::State;
 use trilith_tests::artifact;
 use trilith_tests::cluster::Cluster;
 use trilith_tests::machine::REACTION;
 use trilith_tests::network::Network;
 use trilith_tests::node::Node;
+use trilith_types::status::State;
 
 #[test]
 fn bonds_and_vlans_converge_and_heal() -> Result<()> {

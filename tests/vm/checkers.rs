@@ -7,9 +7,9 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use trilith_core::config::bundle::Bundle;
-use trilith_core::node::desired;
-use trilith_core::node::render::Size;
+use trilith_config::bundle::Bundle;
+use trilith_node::desired;
+use trilith_node::render::Size;
 use trilith_tests::artifact;
 use trilith_tests::cluster::Cluster;
 use trilith_tests::command::run;

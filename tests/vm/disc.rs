@@ -2,7 +2,7 @@
 //! node only once.
 
 use anyhow::{Result, ensure};
-use trilith_core::lifecycle::install::TIMES;
+use trilith_lifecycle::install::TIMES;
 use trilith_tests::artifact;
 use trilith_tests::command::run;
 use trilith_tests::installed::digest;

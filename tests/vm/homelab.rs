@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
-use trilith_core::config::credential;
-use trilith_core::types::status::NodeStatus;
+use trilith_config::credential;
 use trilith_tests::artifact;
 use trilith_tests::cluster::Cluster;
 use trilith_tests::machine::{Disk, Hardware, REACTION};
 use trilith_tests::network::Network;
 use trilith_tests::node::Node;
 use trilith_tests::scenarios::Scenarios;
+use trilith_types::status::NodeStatus;
 
 use crate::discover::LESS_COMPILING;
 use crate::kernel::{an_esp_is_written_on_fat, the_adapters_tests_pass_here};

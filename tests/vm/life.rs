@@ -4,8 +4,6 @@
 use std::{fs, thread};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use trilith_core::types::status::trial::{NO_REASON, TrialState};
-use trilith_core::types::version::Version;
 use trilith_tests::cluster::Cluster;
 use trilith_tests::machine::{Bus, Disk, Hardware};
 use trilith_tests::network::Network;
@@ -17,6 +15,8 @@ use trilith_tests::slim::Slim;
 use trilith_tests::trip::Trip;
 use trilith_tests::uki::Uki;
 use trilith_tests::upgrade::{self, Absence};
+use trilith_types::status::trial::{NO_REASON, TrialState};
+use trilith_types::version::Version;
 
 use crate::faults::has_the_releases_loader;
 use crate::install::{

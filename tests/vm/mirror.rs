@@ -4,7 +4,6 @@ use std::fs;
 
 use anyhow::{Result, ensure};
 use serde_yaml::Value;
-use trilith_core::types::status::State;
 use trilith_tests::cluster::Cluster;
 use trilith_tests::laid::lay;
 use trilith_tests::machine::{BOOT, Bus, Disk, Hardware};
@@ -15,6 +14,7 @@ use trilith_tests::server::Server;
 use trilith_tests::trip::Trip;
 use trilith_tests::upgrade::{self, Absence};
 use trilith_tests::{artifact, installed};
+use trilith_types::status::State;
 
 use crate::encrypted_var::{encrypt, hypervisor};
 use crate::faults::{checks_signatures, next_image};

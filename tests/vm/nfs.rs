@@ -7,7 +7,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
-use trilith_core::cluster::backups::orders::SOCKET;
+use trilith_cluster::backups::orders::SOCKET;
 use trilith_tests::artifact;
 use trilith_tests::cluster::Cluster;
 use trilith_tests::command::run;

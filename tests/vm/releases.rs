@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use anyhow::{Context as _, Result, ensure};
-use trilith_core::lifecycle::release::{Manifest, Part, WINDOW};
+use trilith_lifecycle::release::{Manifest, Part, WINDOW};
 use trilith_tests::build::{Build, UKI};
 use trilith_tests::command::{output, run};
 use trilith_tests::machine::in_tools;

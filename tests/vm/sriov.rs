@@ -8,21 +8,21 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
-use trilith_core::cluster::drain::{REQUEST, STATE};
-use trilith_core::cluster::vms::Vm;
-use trilith_core::config::cluster_file;
-use trilith_core::node::vms::arrival;
-use trilith_core::node::vms::definition::{Processor, definition};
-use trilith_core::node::vms::orders::Desired;
-use trilith_core::types::networks::catalog::{self, Catalog};
-use trilith_core::types::networks::{Records, Site};
-use trilith_core::types::vms::features::Features;
+use trilith_cluster::vms::Vm;
+use trilith_config::cluster_file;
+use trilith_node::vms::arrival;
+use trilith_node::vms::definition::{Processor, definition};
+use trilith_node::vms::orders::Desired;
+use trilith_protocol::drain::{REQUEST, STATE};
 use trilith_tests::artifact;
 use trilith_tests::cluster::Cluster;
 use trilith_tests::command::{run, sh};
 use trilith_tests::machine::{Disk, Hardware, Nic, Place, Spec};
 use trilith_tests::network::{Network, Switch};
 use trilith_tests::node::Node;
+use trilith_types::networks::catalog::{self, Catalog};
+use trilith_types::networks::{Records, Site};
+use trilith_types::vms::features::Features;
 
 /// The longest wait for a step of an emulated node, and of a VM in it.
 const SLOW: Duration = Duration::from_mins(15);

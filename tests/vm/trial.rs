@@ -6,7 +6,6 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use tempfile::TempDir;
-use trilith_core::types::status::trial::TrialState;
 use trilith_tests::artifact;
 use trilith_tests::cluster::Cluster;
 use trilith_tests::command::run;
@@ -14,6 +13,7 @@ use trilith_tests::installed::put_on_trial;
 use trilith_tests::machine::BOOT;
 use trilith_tests::network::Network;
 use trilith_tests::node::Node;
+use trilith_types::status::trial::TrialState;
 
 /// An image whose UKI has boot tries in its name.
 struct OnTrial(TempDir);

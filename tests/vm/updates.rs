@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
-use trilith_core::lifecycle::release::{PIECE, REFERENCE};
+use trilith_lifecycle::release::{PIECE, REFERENCE};
 use trilith_tests::build::Build;
 use trilith_tests::command::run;
 use trilith_tests::machine::in_tools;

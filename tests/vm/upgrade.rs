@@ -5,8 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Result, ensure};
-use trilith_core::lifecycle::update::peers::{RELEASES, SOCKET};
-use trilith_core::types::version::Version;
+use trilith_lifecycle::update::peers::{RELEASES, SOCKET};
 use trilith_tests::artifact;
 use trilith_tests::cluster::Cluster;
 use trilith_tests::laid::{lay, stick};
@@ -17,6 +16,7 @@ use trilith_tests::operator::{Operator, version};
 use trilith_tests::server::Server;
 use trilith_tests::trip::Trip;
 use trilith_tests::upgrade::{self, Absence, Request};
+use trilith_types::version::Version;
 
 use crate::encrypted_var::hypervisor;
 use crate::faults::{checks_signatures, has_the_releases_loader, next_image};

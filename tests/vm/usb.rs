@@ -2,8 +2,6 @@
 
 use anyhow::{Context as _, Result, ensure};
 use serde_yaml::Value;
-use trilith_core::types::names::EndorsementKey;
-use trilith_core::types::status::NodeStatus;
 use trilith_tests::artifact;
 use trilith_tests::cluster::Cluster;
 use trilith_tests::laid::enroll_from;
@@ -11,6 +9,8 @@ use trilith_tests::machine::{BOOT, Bus, Disk, Hardware, Machine, REACTION};
 use trilith_tests::network::Network;
 use trilith_tests::node::Node;
 use trilith_tests::operator::{Operator, version};
+use trilith_types::names::EndorsementKey;
+use trilith_types::status::NodeStatus;
 
 use crate::faults::checks_signatures;
 use crate::homelab::KEPT;

@@ -7,8 +7,8 @@ use std::process::Command;
 use std::time::SystemTime;
 
 use anyhow::{Result, ensure};
-use trilith_core::lifecycle::efi::entries::NETWORK_FIRST;
-use trilith_core::lifecycle::install::progress::INSTALLED;
+use trilith_lifecycle::efi::entries::NETWORK_FIRST;
+use trilith_lifecycle::install::progress::INSTALLED;
 use trilith_tests::artifact;
 use trilith_tests::cluster::Cluster;
 use trilith_tests::command::{attempt, run};

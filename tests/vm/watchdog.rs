@@ -4,7 +4,7 @@
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
-use trilith_core::cluster::keeper::guard::MARK;
+use trilith_protocol::keeper::guard::MARK;
 use trilith_tests::artifact;
 use trilith_tests::cluster::Cluster;
 use trilith_tests::machine::{BOOT, Disk, Hardware, REACTION, SPARE_DEVICE};

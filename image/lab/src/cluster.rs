@@ -13,10 +13,10 @@ use anyhow::{Context, Result, anyhow};
 use ipnet::IpNet;
 use serde_yaml::{Mapping, Value};
 use tempfile::TempDir;
-use trilith_core::config::cluster_file::{Config, Node, NodeNetwork};
-use trilith_core::config::secrets::Secret;
-use trilith_core::config::secrets::needs::all_named;
-use trilith_core::types::names::NodeId;
+use trilith_config::cluster_file::{Config, Node, NodeNetwork};
+use trilith_config::secrets::Secret;
+use trilith_config::secrets::needs::all_named;
+use trilith_types::names::NodeId;
 
 use crate::artifact;
 use crate::command::run;
@@ -81,7 +81,7 @@ impl Cluster {
         let path = folder.join(FILE);
         let text =
             fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
-        let config = trilith_core::config::cluster_file::load(&text)
+        let config = trilith_config::cluster_file::load(&text)
             .map_err(|problems| anyhow!("{}: {problems:#?}", path.display()))?;
         Ok(Self { config, folder: folder.to_owned(), _temporary: None })
     }
@@ -304,7 +304,7 @@ impl Cluster {
         let key = secrets["authority"]["current"]["key"].as_str().context("no authority")?;
         let signed = bundle.split_once('\n').filter(|(line, _)| line.starts_with("# signature"));
         let body = signed.map_or(bundle, |(_, body)| body);
-        Ok(trilith_core::config::bundle::sign(body, &Secret::from(key.to_owned()))?)
+        Ok(trilith_config::bundle::sign(body, &Secret::from(key.to_owned()))?)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Stands for firmware and boot loader in a lab with slots: starts nodes that are off.
 
 use anyhow::Result;
-use trilith_core::types::version::Version;
+use trilith_types::version::Version;
 
 use crate::command::run;
 use crate::lab::Lab;

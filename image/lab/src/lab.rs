@@ -25,8 +25,8 @@ use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result, bail, ensure};
 use tempfile::TempDir;
-use trilith_core::config::cluster_file::{Network, Node};
-use trilith_core::types::version::Version;
+use trilith_config::cluster_file::{Network, Node};
+use trilith_types::version::Version;
 
 use crate::cluster::Cluster;
 use crate::{artifact, clients};

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
-use trilith_core::config::cluster_file::{NetworkName, Role};
-use trilith_core::types::status::{NodeStatus, SubjectStatus};
+use trilith_config::cluster_file::{NetworkName, Role};
+use trilith_types::status::{NodeStatus, SubjectStatus};
 
 use crate::lab::{Container, Lab};
 

@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow};
 use serde_json::json;
-use trilith_core::config::cluster_file::Config;
+use trilith_config::cluster_file::Config;
 
 use crate::clients::watchers::Watchers;
 use crate::clients::writers::{Report, Writers};
@@ -120,7 +120,7 @@ fn make(order: &Order, file: &str) -> Result<Lab> {
     let folder = tempfile::tempdir()?;
     let path = folder.path().join("cluster.yaml");
     fs::write(&path, file)?;
-    let config = trilith_core::config::cluster_file::load(file)
+    let config = trilith_config::cluster_file::load(file)
         .map_err(|problems| anyhow!("the generated cluster file has errors: {problems:#?}"))?;
     Plan::wires(&config)?;
     room::check(&config, room::available()?)?;

@@ -7,8 +7,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use trilith_core::lifecycle::release::description::Description;
-use trilith_core::types::version::Version;
+use trilith_lifecycle::release::description::Description;
+use trilith_types::version::Version;
 
 use super::debian::Debian;
 use super::disk::Parts;

@@ -5,8 +5,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use trilith_core::lifecycle::release::description::{PACKAGES, SBOM};
-use trilith_core::lifecycle::versions::OTHER_CEPH;
+use trilith_lifecycle::release::description::{PACKAGES, SBOM};
+use trilith_lifecycle::versions::OTHER_CEPH;
 
 use super::agent::Agent;
 use super::artifacts;

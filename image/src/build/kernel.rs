@@ -1,7 +1,7 @@
 //! The kernels that an image can have.
 
 use anyhow::{Result, ensure};
-use trilith_core::types::architecture::Architecture;
+use trilith_types::architecture::Architecture;
 
 use super::debian::Debian;
 use super::sources::RELEASE;

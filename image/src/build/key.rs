@@ -7,7 +7,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 use aws_lc_rs::digest::{self, SHA256};
-use trilith_core::types::names::hex;
+use trilith_types::names::hex;
 
 /// A key under construction. Every part is written with its length, so that two different lists of parts never give the
 /// same bytes.

@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
-use trilith_core::types::architecture::Architecture;
+use trilith_types::architecture::Architecture;
 
 use super::debian::Debian;
 use super::{embedded, modes};

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use trilith_core::types::utc;
-use trilith_core::types::version::Version;
+use trilith_types::utc;
+use trilith_types::version::Version;
 
 use super::embedded;
 use crate::exec;

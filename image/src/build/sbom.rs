@@ -6,8 +6,8 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result};
 use serde_json::{Value, json};
-use trilith_core::lifecycle::release::description::date_of_sources;
-use trilith_core::types::utc;
+use trilith_lifecycle::release::description::date_of_sources;
+use trilith_types::utc;
 
 use super::debian::Debian;
 

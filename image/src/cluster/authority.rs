@@ -7,9 +7,9 @@ use rcgen::{
     Issuer, KeyUsagePurpose, SanType,
 };
 use time::{Duration, OffsetDateTime};
-use trilith_core::config::secrets::Secret;
-use trilith_core::config::secrets::certificate::Certificate;
-use trilith_core::config::secrets::needs::CertificateNames;
+use trilith_config::secrets::Secret;
+use trilith_config::secrets::certificate::Certificate;
+use trilith_config::secrets::needs::CertificateNames;
 
 use super::store::KeyPair;
 

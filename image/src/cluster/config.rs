@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, bail};
 use clap::Subcommand;
 use serde::Serialize;
-use trilith_core::config::cluster_file::{self, Checked, Problem, Severity};
-use trilith_core::node::explain;
+use trilith_config::cluster_file::{self, Checked, Problem, Severity};
+use trilith_node::explain;
 
 use super::{ClusterFile, ClusterOption, import, nodes, site_certificate};
 use crate::exit::{self, Exit, ReaderGone};

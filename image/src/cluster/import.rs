@@ -15,8 +15,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
 use clap::{Args, Subcommand};
-use trilith_core::config::cluster_file::{self, Config};
-use trilith_core::types::names::ClusterName;
+use trilith_config::cluster_file::{self, Config};
+use trilith_types::names::ClusterName;
 
 use super::access::{NAME as SECRETS, PASSPHRASE};
 use super::file::{NAME as CLUSTER, typed};

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{anyhow, ensure};
 use clap::{Args, ValueEnum};
-use trilith_core::config::cluster_file::Problem;
-use trilith_core::config::recovery::Code;
-use trilith_core::types::names::ClusterName;
+use trilith_config::cluster_file::Problem;
+use trilith_config::recovery::Code;
+use trilith_types::names::ClusterName;
 
 use super::access::{NAME as SECRETS, PASSPHRASE};
 use super::file::{NAME as CLUSTER, typed};
@@ -100,7 +100,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<Exit> {
         Servers::Two => for_two_servers(&cluster_file(name, &public)),
         Servers::Three => cluster_file(name, &public),
     };
-    let config = trilith_core::config::cluster_file::load(&text)
+    let config = trilith_config::cluster_file::load(&text)
         .map_err(|problems| anyhow!("the template has errors: {}", reasons(&problems)))?;
     let mut secrets = make::cluster(&config, lock.recipients(), super::now())?;
     secrets.ssh_admin = Some(key);
@@ -171,7 +171,7 @@ pub(super) fn for_one_server(example: &str) -> String {
 /// Changes the example to two servers and their witness.
 pub(super) fn for_two_servers(example: &str) -> String {
     let witness = "name: witness\n    witness: true # only votes: a mini PC or a VM elsewhere, with 2 GiB of memory and a system disk\n";
-    let ceph = format!("\n{}\n# SSH keys", trilith_core::cluster::discover::copies::FOUR);
+    let ceph = format!("\n{}\n# SSH keys", trilith_protocol::discover::copies::FOUR);
     let changes = [
         ("three nodes that have", "two servers and a witness that have"),
         ("name: hv3\n", witness),

@@ -9,11 +9,11 @@ use aws_lc_rs::rand::{SecureRandom as _, SystemRandom};
 use pem_rfc7468::LineEnding;
 use ssh_key::private::Ed25519Keypair;
 use time::{Duration, OffsetDateTime};
-use trilith_core::cluster::discover;
-use trilith_core::config::cluster_file::{Config, Node};
-use trilith_core::config::secrets::ceph_key::{KeyType, KeyTypes};
-use trilith_core::config::secrets::needs::{CertificateNames, ceph_cluster};
-use trilith_core::config::secrets::{Ceph, Postgres, Secret, ZooKeeper};
+use trilith_config::cluster_file::{Config, Node};
+use trilith_config::secrets::ceph_key::{KeyType, KeyTypes};
+use trilith_config::secrets::needs::{CertificateNames, ceph_cluster};
+use trilith_config::secrets::{Ceph, Postgres, Secret, ZooKeeper};
+use trilith_protocol::discover;
 use uuid::Uuid;
 
 use super::authority::{self, Purpose};
@@ -133,7 +133,7 @@ pub(crate) fn operator(signer: &KeyPair, now: OffsetDateTime) -> anyhow::Result<
     person(signer, OPERATOR, authority::LIFE, now)
 }
 
-/// Creates the key and certificate of a person, with this common name ([`trilith_core::config::operators::subject`])
+/// Creates the key and certificate of a person, with this common name ([`trilith_config::operators::subject`])
 /// and lifetime.
 pub(crate) fn person(
     signer: &KeyPair,

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use trilith_core::config::cluster_file::{Config, Node};
-use trilith_core::types::names::NodeId;
+use trilith_config::cluster_file::{Config, Node};
+use trilith_types::names::NodeId;
 
 /// Maximum number of nodes that the message about an unknown one lists.
 const LISTED: usize = 10;
@@ -52,7 +52,7 @@ pub(crate) fn find_all(
 
 #[cfg(test)]
 mod tests {
-    use trilith_core::config::cluster_file;
+    use trilith_config::cluster_file;
 
     use super::*;
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, bail};
 use clap::Args;
 use time::Duration;
-use trilith_core::config::operators::{self, Right};
+use trilith_config::operators::{self, Right};
 
 use super::store::Authority;
 use super::{Access, Cluster, ClusterFile, gitignore, make};

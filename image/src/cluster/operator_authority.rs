@@ -3,9 +3,9 @@
 //! the cluster's authority signs for operators as well.
 
 use time::OffsetDateTime;
-use trilith_core::config::cluster_file::Config;
-use trilith_core::config::secrets::Secret;
-use trilith_core::config::secrets::services::{Entry, join};
+use trilith_config::cluster_file::Config;
+use trilith_config::secrets::Secret;
+use trilith_config::secrets::services::{Entry, join};
 
 use super::services::pair;
 use super::store::{ClusterSecrets, KeyPair};
@@ -118,7 +118,7 @@ pub(super) fn switch(secrets: &mut ClusterSecrets, now: OffsetDateTime) -> anyho
 
 #[cfg(test)]
 mod tests {
-    use trilith_core::config::cluster_file;
+    use trilith_config::cluster_file;
 
     use super::*;
     use crate::cluster::now;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use trilith_core::config::bundle::Edition;
-use trilith_core::config::secrets::Secret;
-use trilith_core::config::secrets::services::Entry;
-use trilith_core::types::names::NodeId;
+use trilith_config::edition::Edition;
+use trilith_config::secrets::Secret;
+use trilith_config::secrets::services::Entry;
+use trilith_types::names::NodeId;
 
 use super::store::ClusterSecrets;
 
@@ -59,7 +59,7 @@ pub(super) fn store_removed_nodes(secrets: &mut ClusterSecrets, nodes: &BTreeSet
 
 #[cfg(test)]
 mod tests {
-    use trilith_core::config::cluster_file::load;
+    use trilith_config::cluster_file::load;
 
     use super::*;
     use crate::cluster::{make, now};

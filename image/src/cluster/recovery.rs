@@ -18,10 +18,10 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use pem_rfc7468::LineEnding;
 use serde::{Deserialize, Serialize};
 use ssh_key::private::Ed25519Keypair;
-use trilith_core::config::bundle::Edition;
-use trilith_core::config::recovery::{Code, Kit, Label};
-use trilith_core::config::secrets::Secret;
-use trilith_core::config::secrets::services::Entry;
+use trilith_config::edition::Edition;
+use trilith_config::recovery::{Code, Kit, Label};
+use trilith_config::secrets::Secret;
+use trilith_config::secrets::services::Entry;
 use zeroize::Zeroizing;
 
 use super::store::ClusterSecrets;

@@ -2,8 +2,8 @@
 
 use clap::Args;
 use time::OffsetDateTime;
-use trilith_core::config::cluster_file::Config;
-use trilith_core::config::secrets::Secret;
+use trilith_config::cluster_file::Config;
+use trilith_config::secrets::Secret;
 
 use super::Access;
 use super::store::ClusterSecrets;

@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::builder::{PossibleValue, StringValueParser, TypedValueParser};
 use clap::{Subcommand, ValueEnum};
-use trilith_core::config::secrets::Secret;
-use trilith_core::config::secrets::needs::{all_named, unfit};
-use trilith_core::config::secrets::services::Entry;
-use trilith_core::types::names::{NodeId, SecretName};
+use trilith_config::secrets::Secret;
+use trilith_config::secrets::needs::{all_named, unfit};
+use trilith_config::secrets::services::Entry;
+use trilith_types::names::{NodeId, SecretName};
 
 use super::access::{Access, NAME, PASSPHRASE};
 use super::file::typed;

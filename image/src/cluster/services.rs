@@ -1,5 +1,5 @@
 //! Secrets that were added after the formats of secrets file and bundle were fixed, such as the certificates of single
-//! services ([`trilith_core::config::secrets::services`]). Both formats store them among the secrets that the cluster
+//! services ([`trilith_config::secrets::services`]). Both formats store them among the secrets that the cluster
 //! file names, where older releases keep unknown entries and ignore them.
 
 use std::collections::btree_map::Entry as MapEntry;
@@ -9,13 +9,13 @@ use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use time::OffsetDateTime;
-use trilith_core::config::cluster_file::{Config, Node, Role};
-use trilith_core::config::operators;
-use trilith_core::config::secrets::Secret;
-use trilith_core::config::secrets::certificate::Certificate;
-use trilith_core::config::secrets::needs::CertificateNames;
-use trilith_core::config::secrets::services::{COORDINATORS, Entry, LibvirtUse, join, split};
-use trilith_core::types::names::{NodeId, SecretName};
+use trilith_config::cluster_file::{Config, Node, Role};
+use trilith_config::operators;
+use trilith_config::secrets::Secret;
+use trilith_config::secrets::certificate::Certificate;
+use trilith_config::secrets::needs::CertificateNames;
+use trilith_config::secrets::services::{COORDINATORS, Entry, LibvirtUse, join, split};
+use trilith_types::names::{NodeId, SecretName};
 
 use super::authority::{self, Purpose};
 use super::make;
@@ -281,7 +281,7 @@ pub(super) fn rotate_agent(secrets: &mut ClusterSecrets) -> anyhow::Result<&'sta
 
 #[cfg(test)]
 mod tests {
-    use trilith_core::config::cluster_file;
+    use trilith_config::cluster_file;
 
     use super::*;
 

@@ -13,11 +13,11 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::server::ParsedCertificate;
 use rustls::sign::{CertifiedKey, SigningKey};
 use time::OffsetDateTime;
-use trilith_core::config::cluster_file::api::Files;
-use trilith_core::config::cluster_file::{self, Config, Position, Problem, Severity};
-use trilith_core::config::secrets::Secret;
-use trilith_core::config::secrets::certificate::Certificate;
-use trilith_core::config::secrets::services::{Entry, join};
+use trilith_config::cluster_file::api::Files;
+use trilith_config::cluster_file::{self, Config, Position, Problem, Severity};
+use trilith_config::secrets::Secret;
+use trilith_config::secrets::certificate::Certificate;
+use trilith_config::secrets::services::{Entry, join};
 
 use super::store::ClusterSecrets;
 use super::{Cluster, gitignore};

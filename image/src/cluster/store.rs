@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use trilith_core::config::cluster_file::{Config, Node};
-use trilith_core::config::secrets::needs::{Needs, all_named};
-use trilith_core::config::secrets::replacement::VM_ENTITIES;
-use trilith_core::config::secrets::{Ceph, Identity, NodeSecrets, Postgres, Secret, ZooKeeper};
-use trilith_core::types::names::{ClusterName, NodeId, SecretName};
+use trilith_config::cluster_file::{Config, Node};
+use trilith_config::secrets::needs::{Needs, all_named};
+use trilith_config::secrets::replacement::VM_ENTITIES;
+use trilith_config::secrets::{Ceph, Identity, NodeSecrets, Postgres, Secret, ZooKeeper};
+use trilith_types::names::{ClusterName, NodeId, SecretName};
 
 use super::services;
 

@@ -3,14 +3,15 @@
 use std::collections::BTreeSet;
 
 use time::{Duration, OffsetDateTime};
-use trilith_core::cluster::discover;
-use trilith_core::config::bundle::{Bundle, Edition};
-use trilith_core::config::cluster_file::{self, Config};
-use trilith_core::config::secrets::Secret;
-use trilith_core::config::secrets::certificate::Certificate;
-use trilith_core::config::secrets::needs::all_named;
-use trilith_core::config::secrets::services::Entry;
-use trilith_core::types::names::{ClusterName, NodeId, SecretName};
+use trilith_config::bundle::Bundle;
+use trilith_config::cluster_file::{self, Config};
+use trilith_config::edition::Edition;
+use trilith_config::secrets::Secret;
+use trilith_config::secrets::certificate::Certificate;
+use trilith_config::secrets::needs::all_named;
+use trilith_config::secrets::services::Entry;
+use trilith_protocol::discover;
+use trilith_types::names::{ClusterName, NodeId, SecretName};
 
 use super::store::ClusterSecrets;
 use super::{authority, init, make};
@@ -62,7 +63,7 @@ fn the_key_of_new_servers_is_valid_only_for_servers_and_for_30_days() {
     let made = Certificate::read(&pair.certificate).unwrap();
     assert!(made.server && !made.client && !made.authority);
     assert_eq!(made.not_after - NOW.unix_timestamp(), 30 * 24 * 60 * 60);
-    assert_eq!(trilith_core::config::operators::who(&made), None);
+    assert_eq!(trilith_config::operators::who(&made), None);
     let identity = discover::identity(pair.with_authority(&secrets.authority).reveal()).unwrap();
     assert_eq!((identity.certificate, identity.key), (pair.certificate, pair.key));
 }

@@ -5,15 +5,15 @@ use std::net::IpAddr;
 
 use anyhow::Context as _;
 use time::Duration;
-use trilith_core::config::bundle::Edition;
-use trilith_core::config::cluster_file::Config;
-use trilith_core::config::operators::{self, Right};
-use trilith_core::config::recovery::{Label, holders};
-use trilith_core::config::secrets::Secret;
-use trilith_core::config::secrets::ceph_key::KeyTypes;
-use trilith_core::config::secrets::services::Entry;
-use trilith_core::node::desired;
-use trilith_core::types::names::{NodeId, SecretName};
+use trilith_config::cluster_file::Config;
+use trilith_config::edition::Edition;
+use trilith_config::operators::{self, Right};
+use trilith_config::recovery::{Label, holders};
+use trilith_config::secrets::Secret;
+use trilith_config::secrets::ceph_key::KeyTypes;
+use trilith_config::secrets::services::Entry;
+use trilith_node::desired;
+use trilith_types::names::{NodeId, SecretName};
 
 use super::replacement::Replacement;
 use super::store::ClusterSecrets;

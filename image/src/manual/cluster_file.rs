@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use serde_json::{Map, Value as Schema};
 use serde_yaml::Value;
-use trilith_core::config::cluster_file as config;
+use trilith_config::cluster_file as config;
 
 use super::{generated, table};
 
@@ -48,7 +48,7 @@ pub(super) fn page() -> String {
     let mut text = format!(
         "# Cluster file\n\n{}\n\n{INTRODUCTION}",
         generated(
-            "the doc comments in agent/core/src/config/cluster_file/raw and image/src/manual/every-key.yaml"
+            "the doc comments in agent/core/config/src/cluster_file/raw and image/src/manual/every-key.yaml"
         )
     );
     let keys = source.keys("", &root);

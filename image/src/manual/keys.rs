@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::Value as Schema;
 use serde_yaml::Value;
-use trilith_core::config::cluster_file;
+use trilith_config::cluster_file;
 
 use super::references::pages;
 use crate::remote::vm::apply::format;

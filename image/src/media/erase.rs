@@ -2,9 +2,9 @@
 //! commands ask before they give a server a permission to erase.
 
 use clap::Args;
-use trilith_core::cluster::apply::losses;
-use trilith_core::config::cluster_file::{Config, Node};
-use trilith_core::types::names::NodeId;
+use trilith_cluster::apply::losses;
+use trilith_config::cluster_file::{Config, Node};
+use trilith_types::names::NodeId;
 
 use crate::cluster::{Cluster, nodes};
 use crate::terminal;
@@ -87,7 +87,7 @@ fn question(config: &Config, all: &[NodeId], erased: Option<NodeId>) -> Option<S
 
 #[cfg(test)]
 mod tests {
-    use trilith_core::config::cluster_file::load;
+    use trilith_config::cluster_file::load;
 
     use super::*;
 

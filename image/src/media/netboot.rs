@@ -18,9 +18,9 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result};
 use clap::{Args, ValueEnum};
 use tokio::signal::unix::{SignalKind, signal};
-use trilith_core::lifecycle::netboot;
-use trilith_core::types::architecture::Architecture;
-use trilith_core::types::version::Version;
+use trilith_lifecycle::netboot;
+use trilith_types::architecture::Architecture;
+use trilith_types::version::Version;
 use zeroize::Zeroizing;
 
 use super::erase::Erasure;

@@ -10,11 +10,11 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
-use trilith_core::cluster::discover;
-use trilith_core::config::cluster_file::{Config, Match};
-use trilith_core::config::sealed_bundle;
-use trilith_core::config::secrets::Secret;
-use trilith_core::types::names::NodeId;
+use trilith_config::cluster_file::{Config, Match};
+use trilith_config::sealed_bundle;
+use trilith_config::secrets::Secret;
+use trilith_protocol::discover;
+use trilith_types::names::NodeId;
 
 use super::erase::Erasure;
 use crate::cluster::{self, Access, ClusterFile, gitignore, nodes};

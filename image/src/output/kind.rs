@@ -1,8 +1,8 @@
 //! Recognises the kind of a file by its content.
 
-use trilith_core::cluster::access::tokens::PREFIX;
-use trilith_core::config::operators::{self, Operator};
-use trilith_core::config::secrets::certificate::Certificate;
+use trilith_cluster::access::tokens::PREFIX;
+use trilith_config::operators::{self, Operator};
+use trilith_config::secrets::certificate::Certificate;
 
 /// The kind of a file. A file is only replaced by one of the same kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -18,9 +18,9 @@ use tough::{
     Repository, RepositoryLoader, Transport, TransportError, TransportErrorKind, TransportStream,
     async_trait,
 };
-use trilith_core::config::cluster_file::Update;
-use trilith_core::types::names::{BadValue, Channel, Sha256, Source};
-use trilith_core::types::version::Version;
+use trilith_config::cluster_file::Update;
+use trilith_types::names::{BadValue, Channel, Sha256, Source};
+use trilith_types::version::Version;
 use url::Url;
 
 use super::keys::tuf;

@@ -11,8 +11,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 use clap::Args;
-use trilith_core::lifecycle::packages::Packages;
-use trilith_core::types::version::Version;
+use trilith_lifecycle::packages::Packages;
+use trilith_types::version::Version;
 
 use self::archive::Archive;
 use self::changelog::Changelog;

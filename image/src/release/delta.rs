@@ -17,8 +17,8 @@ use std::thread;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use aws_lc_rs::digest::{SHA256, digest};
-use trilith_core::lifecycle::release::{Inside, PIECE, Piece, REFERENCE, WINDOW};
-use trilith_core::types::names;
+use trilith_lifecycle::release::{Inside, PIECE, Piece, REFERENCE, WINDOW};
+use trilith_types::names;
 use zstd::stream::raw::CParameter;
 use zstd::stream::read::Decoder;
 use zstd::stream::write::Encoder;

@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
-use trilith_core::types::names::Sha256;
+use trilith_types::names::Sha256;
 
 use crate::cluster::vault::{Unlock, Vault};
 use crate::exit::Exit;

@@ -6,10 +6,10 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use tough::schema::Target;
-use trilith_core::lifecycle::release::{Manifest, Part};
-use trilith_core::lifecycle::update::source::{File, Listing, TIMESTAMP};
-use trilith_core::types::names::Sha256;
-use trilith_core::types::version::Version;
+use trilith_lifecycle::release::{Manifest, Part};
+use trilith_lifecycle::update::source::{File, Listing, TIMESTAMP};
+use trilith_types::names::Sha256;
+use trilith_types::version::Version;
 
 use super::repository::DESCRIPTIONS;
 use super::{channel, files};

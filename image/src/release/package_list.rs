@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::ValueEnum as _;
-use trilith_core::lifecycle::packages::Packages;
-use trilith_core::lifecycle::release::description::Description;
-use trilith_core::lifecycle::versions::Major;
-use trilith_core::types::names::RootHash;
-use trilith_core::types::version::Version;
+use trilith_lifecycle::packages::Packages;
+use trilith_lifecycle::release::description::Description;
+use trilith_lifecycle::versions::Major;
+use trilith_types::names::RootHash;
+use trilith_types::version::Version;
 
 use crate::build::{Debian, Kernel, Origin, Variant, remove};
 use crate::output::write_served;

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::{Result, ensure};
-use trilith_core::config::cluster_file::Update;
-use trilith_core::types::names::{Channel, RootHash};
-use trilith_core::types::version::Version;
+use trilith_config::cluster_file::Update;
+use trilith_types::names::{Channel, RootHash};
+use trilith_types::version::Version;
 
 use super::keys::store::Online;
 use super::keys::{self, tuf};

@@ -17,9 +17,9 @@ use tough::editor::signed::SignedRole;
 use tough::schema::{
     Hashes, KeyHolder, Metafile, Role, RoleType, Root, Signed, Snapshot, Target, Targets, Timestamp,
 };
-use trilith_core::lifecycle::release::Manifest;
-use trilith_core::types::names::{Channel, sha256_bytes};
-use trilith_core::types::version::Version;
+use trilith_lifecycle::release::Manifest;
+use trilith_types::names::{Channel, sha256_bytes};
+use trilith_types::version::Version;
 
 use super::keys::store::Online;
 use super::keys::tuf::{Roots, SPECIFICATION, days_from_now, signers};

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use aws_lc_rs::digest::{Context, SHA256};
-use trilith_core::types::names::RootHash;
-use trilith_core::types::version::Version;
+use trilith_types::names::RootHash;
+use trilith_types::version::Version;
 
 use super::files;
 use crate::build::{SUMS, hex, root_hash};

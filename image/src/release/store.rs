@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result};
 use tough::TargetName;
 use tough::schema::{Hashes, Target};
-use trilith_core::lifecycle::release::Download;
-use trilith_core::types::names::Sha256;
+use trilith_lifecycle::release::Download;
+use trilith_types::names::Sha256;
 
 use super::files;
 use crate::build::hex;

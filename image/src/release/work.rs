@@ -5,12 +5,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
-use trilith_core::lifecycle::release::{
-    Chunks, Delta, Download, Manifest, Part, Seed, WINDOW, formats,
-};
-use trilith_core::types::architecture::Architecture;
-use trilith_core::types::names::{Channel, Sha256};
-use trilith_core::types::version::Version;
+use trilith_lifecycle::release::{Chunks, Delta, Download, Manifest, Part, Seed, WINDOW, formats};
+use trilith_types::architecture::Architecture;
+use trilith_types::names::{Channel, Sha256};
+use trilith_types::version::Version;
 use zstd::stream::raw::CParameter;
 
 use super::keys::Enrollment;

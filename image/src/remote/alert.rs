@@ -3,9 +3,9 @@
 use anyhow::{Result, ensure};
 use clap::{Args, Subcommand};
 use hyper::Method;
-use trilith_core::cluster::alerts::api::{AlertList, AlertView, Deliveries, NewSilence, Silence};
-use trilith_core::cluster::history::line;
-use trilith_core::types::names::{NodeName, Period};
+use trilith_cluster::alerts::api::{AlertList, AlertView, Deliveries, NewSilence, Silence};
+use trilith_cluster::problems::line;
+use trilith_types::names::{NodeName, Period};
 
 use super::api::time;
 use super::show::{self, Output, print};

@@ -26,10 +26,10 @@ use tokio::runtime::Runtime;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
-use trilith_core::cluster::vms::api::Problem;
-use trilith_core::cluster::vms::changes::snapshot::{CLEANING, LONGEST_CLEANING};
-use trilith_core::cluster::vms::extents;
-use trilith_core::config::secrets::Secret;
+use trilith_cluster::vms::api::Problem;
+use trilith_cluster::vms::changes::snapshot::{CLEANING, LONGEST_CLEANING};
+use trilith_config::secrets::Secret;
+use trilith_protocol::volumes::extents;
 
 use super::node::agent::broken;
 use crate::cluster::Cluster;

@@ -25,14 +25,14 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use hyper::StatusCode;
-use trilith_core::cluster::apply::coordinators::{Coordinators, describe, steps};
-use trilith_core::cluster::apply::{
-    Alive, Configuration, Difference, KEEP, Keep, Offer, Stage, refusals, staged_bgp_password,
-    stages,
+use trilith_cluster::apply::coordinators::{Coordinators, describe, steps};
+use trilith_cluster::apply::{
+    Alive, Configuration, Difference, Stage, refusals, staged_bgp_password, stages,
 };
-use trilith_core::config::cluster_file::{Config, Node};
-use trilith_core::config::secrets::Secret;
-use trilith_core::types::names::NodeId;
+use trilith_config::cluster_file::{Config, Node};
+use trilith_config::secrets::Secret;
+use trilith_protocol::configuration::{KEEP, Keep, Offer};
+use trilith_types::names::NodeId;
 
 use crate::cluster::{Access, Cluster, ClusterFile, Unlocked, config};
 use crate::exit::{self, Exit};

@@ -6,10 +6,10 @@ use anyhow::Result;
 use clap::{Args, Subcommand};
 use hyper::Method;
 use serde_json::json;
-use trilith_core::cluster::fencing::{Availability, Fence, Hold, NewHold};
-use trilith_core::cluster::shutdown::site::Progress;
-use trilith_core::cluster::shutdown::ups::Reading;
-use trilith_core::types::names::{NodeName, Period};
+use trilith_cluster::fencing::{Availability, Fence, Hold, NewHold};
+use trilith_cluster::shutdown::site::Progress;
+use trilith_cluster::shutdown::ups::Reading;
+use trilith_types::names::{NodeName, Period};
 
 use super::api::{Api, time};
 use super::show::{self, Output};

@@ -8,10 +8,10 @@ use anyhow::{Context as _, Result, bail};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use clap::{ArgGroup, Args, Subcommand};
 use hyper::{Method, StatusCode};
-use trilith_core::cluster::backups::Backup;
-use trilith_core::cluster::backups::api::{BackupList, ClusterFiles, CreateBackups, path};
-use trilith_core::cluster::vms::api::VmList;
-use trilith_core::config::secrets::Secret;
+use trilith_cluster::backups::Backup;
+use trilith_cluster::backups::api::{BackupList, ClusterFiles, CreateBackups, path};
+use trilith_cluster::vms::api::VmList;
+use trilith_config::secrets::Secret;
 
 use super::api::{Api, Refusal, time};
 use super::show::{Output, print};

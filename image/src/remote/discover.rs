@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
 use clap::Args;
-use trilith_core::cluster::discover::{PORT, leftovers, propose, table};
+use trilith_protocol::discover::{PORT, leftovers, propose, table};
 
 use super::node::credential;
 use crate::cluster::{Access, Cluster, ClusterFile, config, file};

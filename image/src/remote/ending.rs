@@ -5,7 +5,7 @@ use clap::Args;
 use hyper::Method;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use trilith_core::cluster::access::endings::{Dependent, Fate};
+use trilith_cluster::access::endings::{Dependent, Fate};
 
 use super::api::Api;
 use super::show;
@@ -101,7 +101,7 @@ pub(super) fn list(dependents: &[Dependent]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use trilith_core::cluster::access::Role;
+    use trilith_cluster::access::Role;
 
     use super::*;
 

@@ -4,8 +4,9 @@ use std::time::UNIX_EPOCH;
 
 use anyhow::Result;
 use clap::{Args, value_parser};
-use trilith_core::cluster::history::{Entry, HistoryPage, Logs, MOST, line};
-use trilith_core::types::names::{Period, VmName};
+use trilith_cluster::history::{Entry, HistoryPage, Logs, MOST};
+use trilith_cluster::problems::line;
+use trilith_types::names::{Period, VmName};
 use url::form_urlencoded::Serializer;
 
 use super::api::time;

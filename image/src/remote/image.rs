@@ -10,11 +10,11 @@ use std::path::PathBuf;
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
 use serde::de::DeserializeOwned;
-use trilith_core::cluster::vms::Image;
-use trilith_core::cluster::vms::api::ImageList;
-use trilith_core::cluster::vms::file::ImageEntry;
-use trilith_core::node::diagnosis::table;
-use trilith_core::types::names::{BadValue, ImageName, size};
+use trilith_cluster::vms::Image;
+use trilith_cluster::vms::api::ImageList;
+use trilith_cluster::vms::file::ImageEntry;
+use trilith_node::diagnosis::table;
+use trilith_types::names::{BadValue, ImageName, size};
 
 pub(super) use self::send::Digest;
 use super::api::{Api, Reach, is_missing, time};

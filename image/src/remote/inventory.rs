@@ -6,9 +6,9 @@ use std::net::IpAddr;
 use anyhow::Result;
 use clap::Args;
 use serde_json::{Value, json};
-use trilith_core::cluster::networks::api::{PublicList, PublicView};
-use trilith_core::cluster::vms::api::{VmList, VmView};
-use trilith_core::types::networks::{Target, Transport};
+use trilith_cluster::networks::api::{PublicList, PublicView};
+use trilith_cluster::vms::api::{VmList, VmView};
+use trilith_types::networks::{Target, Transport};
 
 use super::api::Reach;
 use crate::cluster::config;

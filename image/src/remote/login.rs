@@ -13,9 +13,9 @@ use anyhow::{Context as _, Result, ensure};
 use clap::{ArgGroup, Args};
 use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
-use trilith_core::cluster::vms::api::About;
-use trilith_core::config::secrets::Secret;
-use trilith_core::types::names::{BadValue, ClusterName, Fingerprint};
+use trilith_cluster::vms::api::About;
+use trilith_config::secrets::Secret;
+use trilith_types::names::{BadValue, ClusterName, Fingerprint};
 use url::Url;
 
 use super::api::{Api, has_code};

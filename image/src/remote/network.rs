@@ -8,14 +8,14 @@ use clap::builder::TypedValueParser;
 use clap::{Args, Subcommand};
 use hyper::Method;
 use ipnet::IpNet;
-use trilith_core::cluster::networks::api::{
+use trilith_cluster::networks::api::{
     ChangeNetwork, NetworkList, NetworkView, NewNetwork, PortList, Way,
 };
-use trilith_core::types::names::{BadValue, DomainName, NetName, VmName};
-use trilith_core::types::networks::functions::Sriov;
-use trilith_core::types::networks::rules::Protocol;
-use trilith_core::types::networks::{Exit as WayOut, Kind, Subnet};
-use trilith_core::types::vms::Nic;
+use trilith_types::names::{BadValue, DomainName, NetName, VmName};
+use trilith_types::networks::rules::Protocol;
+use trilith_types::networks::{Exit as WayOut, Kind, Subnet};
+use trilith_types::vms::Nic;
+use trilith_types::vms::hardware::Sriov;
 
 use super::api::Api;
 use super::show::{self, Output, print};

@@ -15,17 +15,17 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
-use trilith_core::cluster::shutdown::Action;
-use trilith_core::config::cluster_file::DiskSelector;
-use trilith_core::config::operators;
-use trilith_core::config::secrets::Secret;
-use trilith_core::node::diagnosis::PARTS;
-use trilith_core::node::diagnosis::disks::{self, Disk, TriedRule};
-use trilith_core::node::diagnosis::hardware::{self, Component};
-use trilith_core::node::diagnosis::journal::Line;
-use trilith_core::node::diagnosis::net::Net;
-use trilith_core::types::names::{ClusterName, NodeName};
-use trilith_core::types::status::{NodeStatus, text};
+use trilith_cluster::shutdown::Action;
+use trilith_config::cluster_file::DiskSelector;
+use trilith_config::operators;
+use trilith_config::secrets::Secret;
+use trilith_node::diagnosis::PARTS;
+use trilith_node::diagnosis::disks::{self, Disk, TriedRule};
+use trilith_node::diagnosis::hardware::{self, Component};
+use trilith_node::diagnosis::journal::Line;
+use trilith_node::diagnosis::net::Net;
+use trilith_types::names::{ClusterName, NodeName};
+use trilith_types::status::{NodeStatus, text};
 
 use super::api::Api;
 use super::login::store;

@@ -3,8 +3,8 @@
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use hyper::Method;
-use trilith_core::cluster::access::operators::{RevokedList, RevokedOperator};
-use trilith_core::types::names::{BadValue, PersonName};
+use trilith_cluster::access::operators::{RevokedList, RevokedOperator};
+use trilith_types::names::{BadValue, PersonName};
 
 use super::api::{Reach, time};
 use super::ending::Ending;

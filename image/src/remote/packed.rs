@@ -6,7 +6,7 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 use std::thread::{self, JoinHandle};
 
 use anyhow::{Context as _, Result};
-use trilith_core::cluster::vms::image_file::{HEAD, Kind};
+use trilith_cluster::vms::image_file::{HEAD, Kind};
 
 /// Removes one layer of compression, and passes other data through. A read fails if the data is damaged or cut short.
 pub(crate) fn decompressed(mut input: impl Read + Send + 'static) -> Result<Box<dyn Read + Send>> {

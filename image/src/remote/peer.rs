@@ -7,11 +7,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
 use hyper::Method;
-use trilith_core::cluster::replicas::api::{
-    InvitePeer, JoinPeer, PeerInvitation, PeerList, PeerView,
-};
-use trilith_core::cluster::replicas::peers::{Invitation, WithoutPeer, address};
-use trilith_core::types::names::{BadValue, ClusterName};
+use trilith_cluster::replicas::api::{InvitePeer, JoinPeer, PeerInvitation, PeerList, PeerView};
+use trilith_cluster::replicas::peers::{Invitation, WithoutPeer, address};
+use trilith_types::names::{BadValue, ClusterName};
 
 use super::api::{Api, Reach};
 use super::show::{self, Output, print};

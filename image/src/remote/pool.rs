@@ -2,9 +2,9 @@
 
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
-use trilith_core::cluster::vms::pools::{Pool, PoolList};
-use trilith_core::cluster::vms::usage::{self, Consumer, ConsumerKind, Leftover, Usage};
-use trilith_core::types::names::size;
+use trilith_cluster::usage::{self, Consumer, ConsumerKind, Leftover, Usage};
+use trilith_cluster::vms::pools::{Pool, PoolList};
+use trilith_types::names::size;
 
 use super::api::{Api, Reach};
 use super::show::{self, Output};

@@ -3,10 +3,10 @@
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use hyper::Method;
-use trilith_core::types::names::{VmName, size};
-use trilith_core::types::vms::Power;
 use trilith_pvc::imports::{FinishImport, Import, ImportList, PATH};
 use trilith_pvc::names;
+use trilith_types::names::{VmName, size};
+use trilith_types::vms::Power;
 
 use super::api::{Api, Reach, time};
 use super::show::{Output, list, print};

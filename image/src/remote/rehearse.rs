@@ -12,7 +12,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
-use trilith_core::types::version::Version;
+use trilith_types::version::Version;
 
 use crate::build::{self, target};
 use crate::cluster::{Cluster, ClusterOption};

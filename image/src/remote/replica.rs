@@ -8,10 +8,10 @@ use anyhow::Result;
 use clap::{Args, Subcommand};
 use hyper::Method;
 use serde::Serialize;
-use trilith_core::cluster::replicas::api::{
+use trilith_cluster::replicas::api::{
     ReplicaList, ReplicaState, ReplicaView, ReplicateVm, SyncReplica,
 };
-use trilith_core::types::names::{ClusterName, Period, VmName};
+use trilith_types::names::{ClusterName, Period, VmName};
 
 use super::api::{Api, is_missing};
 use super::show::{Output, print};

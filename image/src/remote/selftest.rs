@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail};
 use clap::Args;
 use tokio::signal::unix::{SignalKind, signal};
-use trilith_core::cluster::selftest::Reason;
+use trilith_cluster::selftest::Reason;
 
 use super::api::{Api, Refusal};
 use super::node::agent;

@@ -7,12 +7,10 @@ use anyhow::{Context as _, Result, bail, ensure};
 use clap::{Args, Subcommand};
 use hyper::Method;
 use ipnet::IpNet;
-use trilith_core::cluster::shares::{
-    ChangeShare, Chap, CreateShare, SERVING, ShareList, ShareView,
-};
-use trilith_core::cluster::vms::api::TrashVm;
-use trilith_core::types::names::{ByteSize, Period, VmName, size};
-use trilith_core::types::vms::share::ShareKind;
+use trilith_cluster::shares::{ChangeShare, Chap, CreateShare, SERVING, ShareList, ShareView};
+use trilith_cluster::vms::api::TrashVm;
+use trilith_types::names::{ByteSize, Period, VmName, size};
+use trilith_types::vms::share::ShareKind;
 
 use super::api::{Api, Reach, is_missing};
 use super::poll::poll;

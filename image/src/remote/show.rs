@@ -3,7 +3,7 @@
 use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
-use trilith_core::node::diagnosis::table;
+use trilith_node::diagnosis::table;
 
 use super::api::Reach;
 use crate::cluster::config;

@@ -8,11 +8,11 @@ use anyhow::{Result, bail, ensure};
 use clap::Args;
 use hyper::Method;
 use serde_json::json;
-use trilith_core::cluster::fencing::Availability;
-use trilith_core::cluster::shutdown::site::{Phase, Progress};
-use trilith_core::config::cluster_file::{Config, Node};
-use trilith_core::config::operators;
-use trilith_core::types::names::VmName;
+use trilith_cluster::fencing::Availability;
+use trilith_cluster::shutdown::site::{Phase, Progress};
+use trilith_config::cluster_file::{Config, Node};
+use trilith_config::operators;
+use trilith_types::names::VmName;
 
 use super::api::{Api, Reach};
 use super::availability::STATE;

@@ -17,19 +17,18 @@ use tokio::sync::{Mutex, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 use tokio_rustls::TlsConnector;
-use trilith_core::cluster::backups::api::JobList;
-use trilith_core::cluster::backups::jobs;
-use trilith_core::cluster::overview::{
-    Answer, Answers, Asked, Cause, Overview, overview, screen, text,
-};
-use trilith_core::cluster::replicas::api::ReplicaList;
-use trilith_core::cluster::rollout::View;
-use trilith_core::cluster::vms::api::PORT;
-use trilith_core::config::bundle::Edition;
-use trilith_core::config::cluster_file::{Config, Node};
-use trilith_core::config::operators;
-use trilith_core::node::render::rollout::settings::PATH;
-use trilith_core::types::names::ClusterName;
+use trilith_cluster::backups::api::JobList;
+use trilith_cluster::backups::jobs;
+use trilith_cluster::overview::{Answer, Answers, Asked, Overview, overview, screen, text};
+use trilith_cluster::problems::Cause;
+use trilith_cluster::replicas::api::ReplicaList;
+use trilith_cluster::rollout::View;
+use trilith_cluster::vms::api::PORT;
+use trilith_config::cluster_file::{Config, Node};
+use trilith_config::edition::Edition;
+use trilith_config::operators;
+use trilith_node::render::rollout::settings::PATH;
+use trilith_types::names::ClusterName;
 
 use super::api::{Api, Refusal};
 use super::availability::STATE;
@@ -269,7 +268,7 @@ fn read(status: &[u8]) -> Result<Answer> {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
-    use trilith_core::types::status::NodeStatus;
+    use trilith_types::status::NodeStatus;
 
     use super::*;
 

@@ -3,9 +3,9 @@
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 use hyper::Method;
-use trilith_core::cluster::vms::tasks::view::TaskView;
-use trilith_core::cluster::vms::tasks::{Item, TaskList, TaskState};
-use trilith_core::types::names::VmName;
+use trilith_cluster::vms::tasks::view::TaskView;
+use trilith_cluster::vms::tasks::{Item, TaskList, TaskState};
+use trilith_types::names::VmName;
 
 use super::api::{Api, time};
 use super::poll::poll;

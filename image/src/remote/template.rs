@@ -3,8 +3,8 @@
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use hyper::Method;
-use trilith_core::cluster::vms::templates::{Template, TemplateList};
-use trilith_core::types::names::{BadValue, TemplateName, size};
+use trilith_cluster::vms::templates::{Template, TemplateList};
+use trilith_types::names::{BadValue, TemplateName, size};
 
 use super::api::time;
 use super::show::{self, Output, print};

@@ -8,10 +8,10 @@ use anyhow::{Context as _, Result};
 use clap::builder::{PossibleValue, TypedValueParser};
 use clap::{Args, Subcommand};
 use hyper::Method;
-use trilith_core::cluster::access::Role;
-use trilith_core::cluster::access::tokens::{CreateToken, TokenList, TokenView};
-use trilith_core::config::secrets::Secret;
-use trilith_core::types::names::{BadValue, Period, TokenName};
+use trilith_cluster::access::Role;
+use trilith_cluster::access::tokens::{CreateToken, TokenList, TokenView};
+use trilith_config::secrets::Secret;
+use trilith_types::names::{BadValue, Period, TokenName};
 
 use super::api::{Api, Reach, time};
 use super::ending::Ending;

@@ -15,17 +15,17 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, anyhow};
 use clap::Args;
-use trilith_core::cluster::rollout::command::{Command, Operator, command};
-use trilith_core::cluster::rollout::majors::Service;
-use trilith_core::cluster::rollout::node_report::Work;
-use trilith_core::cluster::rollout::{Next, Request, RequestState, View, next, order};
-use trilith_core::config::cluster_file::Config;
-use trilith_core::config::secrets::Secret;
-use trilith_core::lifecycle::update::fixes::{self, Fixes};
-use trilith_core::lifecycle::update::source::TIMESTAMP;
-use trilith_core::node::render::rollout::settings::PATH;
-use trilith_core::types::names::{NodeId, RootHash, Source};
-use trilith_core::types::version::Version;
+use trilith_cluster::rollout::command::{Command, Operator, command};
+use trilith_cluster::rollout::majors::Service;
+use trilith_cluster::rollout::node_report::Work;
+use trilith_cluster::rollout::{Next, Request, RequestState, View, next, order};
+use trilith_config::cluster_file::Config;
+use trilith_config::secrets::Secret;
+use trilith_lifecycle::update::fixes::{self, Fixes};
+use trilith_lifecycle::update::source::TIMESTAMP;
+use trilith_node::render::rollout::settings::PATH;
+use trilith_types::names::{NodeId, RootHash, Source};
+use trilith_types::version::Version;
 
 use self::upload::Upload;
 use self::way::Way;
@@ -447,7 +447,7 @@ fn changes(view: &View, shown: &mut Shown) -> (String, Option<Exit>) {
 
 #[cfg(test)]
 mod tests {
-    use trilith_core::config::cluster_file;
+    use trilith_config::cluster_file;
 
     use super::*;
 

@@ -3,11 +3,11 @@
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
 use hyper::Method;
-use trilith_core::cluster::access::Role;
-use trilith_core::cluster::access::people::api::{
+use trilith_cluster::access::Role;
+use trilith_cluster::access::people::api::{
     ChangeUser, InviteUser, ResetUser, SignInList, SignInView, UserList, UserState, UserView,
 };
-use trilith_core::types::names::{BadValue, Period, PersonName, hex};
+use trilith_types::names::{BadValue, Period, PersonName, hex};
 
 use super::api::{Api, Reach, time};
 use super::ending::Ending;

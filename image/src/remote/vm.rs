@@ -31,10 +31,10 @@ use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 use hyper::Method;
 use serde_json::{Value, json};
-use trilith_core::cluster::vms::api::{ChangeVm, NodeList, RestartVm, VmList, VmView};
-use trilith_core::cluster::vms::usage::Usage;
-use trilith_core::types::names::{LabelKey, LabelValue, VmName};
-use trilith_core::types::vms::Power;
+use trilith_cluster::usage::Usage;
+use trilith_cluster::vms::api::{ChangeVm, NodeList, RestartVm, VmList, VmView};
+use trilith_types::names::{LabelKey, LabelValue, VmName};
+use trilith_types::vms::Power;
 use url::form_urlencoded;
 
 use super::api::{Api, Reach};
@@ -403,7 +403,7 @@ pub(super) fn await_new(api: &mut Api, vm: VmView, json: bool) -> Result<Exit> {
 
 #[cfg(test)]
 mod tests {
-    use trilith_core::cluster::vms::api::ViewState;
+    use trilith_cluster::vms::api::ViewState;
 
     use super::*;
 

@@ -6,10 +6,10 @@ mod delete; // deleted volumes
 use anyhow::{Context as _, Result, bail};
 use clap::{Args, Subcommand};
 use hyper::Method;
-use trilith_core::cluster::vms::api::{ViewState, VmView};
-use trilith_core::cluster::vms::usage::{ConsumerKind, Usage};
-use trilith_core::cluster::vms::volume::{ResizeVolume, VolumeList, VolumeView};
-use trilith_core::types::names::{BadValue, ByteSize, VmName, VolumeName, size};
+use trilith_cluster::usage::{ConsumerKind, Usage};
+use trilith_cluster::vms::api::{ViewState, VmView};
+use trilith_cluster::vms::volume::{ResizeVolume, VolumeList, VolumeView};
+use trilith_types::names::{BadValue, ByteSize, VmName, VolumeName, size};
 
 use super::api::{Api, time};
 use super::pool;

@@ -5,9 +5,9 @@
 use std::fs;
 
 use anyhow::{Context as _, Result, ensure};
-use trilith_core::cluster::vms::api::VmView;
-use trilith_core::cluster::vms::tasks::TaskState;
-use trilith_core::node::vms::definition::macs;
+use trilith_cluster::vms::api::VmView;
+use trilith_cluster::vms::tasks::TaskState;
+use trilith_node::vms::definition::macs;
 use trilith_tests::api::{COUNTER, add_image};
 use trilith_tests::command::{attempt, run};
 use trilith_tests::lab::Container;

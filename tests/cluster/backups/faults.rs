@@ -5,7 +5,7 @@ use std::{env, fs, thread};
 
 use anyhow::{Context as _, Result, ensure};
 use fastrand::Rng;
-use trilith_core::cluster::backups::jobs::JobView;
+use trilith_cluster::backups::jobs::JobView;
 use trilith_tests::api::{COUNTER, add_image};
 use trilith_tests::command::{run, sh};
 use trilith_tests::journal;

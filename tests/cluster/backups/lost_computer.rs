@@ -5,12 +5,12 @@ use std::process::Command;
 
 use age::secrecy::ExposeSecret as _;
 use anyhow::{Context as _, Result, ensure};
-use trilith_core::types::vms::volumes;
 use trilith_tests::api::{COUNTER, trilith};
 use trilith_tests::artifact;
 use trilith_tests::command::{attempt, run};
 use trilith_tests::lab::Lab;
 use trilith_tests::quorums::{PATIENCE, within};
+use trilith_types::vms::volumes;
 
 use super::Setup;
 use crate::vms::vm;
@@ -100,7 +100,7 @@ fn recover(it: &Setup) -> Result<()> {
     #[expect(deprecated, reason = "operators have X25519 keys")]
     let identity = age::x25519::Identity::generate();
     fs::write(cluster.identity(), identity.to_string().expose_secret())?;
-    let addresses = trilith_core::config::operators::addresses(cluster.node(1)?);
+    let addresses = trilith_config::operators::addresses(cluster.node(1)?);
     let mut recover = Command::new(artifact::program("trilith")?);
     recover.args(["cluster", "recover", "--recipient", &identity.to_public().to_string()]);
     recover.arg("--node").arg(addresses.first().context("n1 has no address")?.to_string());

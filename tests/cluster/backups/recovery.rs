@@ -18,14 +18,14 @@ fn the_code_alone_rebuilds_the_folder_from_a_node_and_from_a_target() -> Result<
     a_new_code_needs_its_confirmation(it)?;
 
     // n4 has no kit, and refers to a coordinator.
-    let address = trilith_core::config::operators::addresses(lab.cluster().node(4)?);
+    let address = trilith_config::operators::addresses(lab.cluster().node(4)?);
     let address = address.first().context("n4 has no address")?;
     recover(it, &format!("--node {address}"))?;
     ensure!(apply(it)?.contains("all nodes have this configuration"));
     change(it, "first")?;
 
     lab.kill("n1")?;
-    let address = trilith_core::config::operators::addresses(lab.cluster().node(2)?);
+    let address = trilith_config::operators::addresses(lab.cluster().node(2)?);
     recover(it, &format!("--node {}", address.first().context("n2 has no address")?))?;
     lab.start("n1")?;
     all_formed(lab)?;

@@ -6,8 +6,8 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use tempfile::{NamedTempFile, TempDir};
-use trilith_core::cluster::backups::Backup;
-use trilith_core::cluster::backups::jobs::JobView;
+use trilith_cluster::backups::Backup;
+use trilith_cluster::backups::jobs::JobView;
 use trilith_tests::api::prepare;
 use trilith_tests::artifact;
 use trilith_tests::command::{attempt, run};

@@ -6,14 +6,14 @@ use std::process::Command;
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
-use trilith_core::cluster::vms::tasks::TaskState;
-use trilith_core::types::backups::REGION;
+use trilith_cluster::vms::tasks::TaskState;
 use trilith_repository::{Bucket, S3, Store as _};
 use trilith_tests::api::{COUNTER, prepare};
 use trilith_tests::command::run;
 use trilith_tests::program::Program;
 use trilith_tests::quorums::{PATIENCE, database_leader, sql, start, within};
 use trilith_tests::targets::ACCOUNT;
+use trilith_types::backups::REGION;
 
 use super::Setup;
 use crate::say;

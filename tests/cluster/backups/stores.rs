@@ -7,14 +7,14 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, Result, ensure};
 use tempfile::TempDir;
-use trilith_core::cluster::backups::Header;
-use trilith_core::types::backups::{Keep, REGION};
+use trilith_cluster::backups::Header;
 use trilith_repository::{Bucket, Meter, Repository, S3, Store as _};
 use trilith_tests::artifact;
 use trilith_tests::command::{attempt, run};
 use trilith_tests::network::Network;
 use trilith_tests::quorums::{PATIENCE, within};
 use trilith_tests::targets::{ACCOUNT, Server, TLS_PORT};
+use trilith_types::backups::{Keep, REGION};
 
 /// Creates an authority, and the certificate of a server on the loopback interface or at the lab's gateway.
 pub(super) const CERTIFICATES: &str = "new='req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes'

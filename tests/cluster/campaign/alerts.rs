@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use serde_json::Value;
-use trilith_core::cluster::alerts::messages::Event;
+use trilith_cluster::alerts::messages::Event;
 use trilith_tests::api::{COUNTER, trilith};
 use trilith_tests::lab::Lab;
 use trilith_tests::quorums::{PATIENCE, nodes, within};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use fastrand::Rng;
-use trilith_core::node::render::ports::KEEPER;
+use trilith_node::ports::KEEPER;
 use trilith_tests::api::trilith;
 use trilith_tests::lab::{Container, Cut, Lab};
 

@@ -10,11 +10,11 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use trilith_core::types::vms::volumes;
 use trilith_tests::api::{COUNTER, add_image, trilith};
 use trilith_tests::command::output;
 use trilith_tests::journal::{self, Record};
 use trilith_tests::lab::Lab;
+use trilith_types::vms::volumes;
 
 use super::records::Rooms;
 use crate::vms::vms;

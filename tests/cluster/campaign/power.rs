@@ -6,7 +6,7 @@ use std::thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, ensure};
-use trilith_core::cluster::fencing::Fence;
+use trilith_cluster::fencing::Fence;
 use trilith_tests::bmc::Bmc;
 use trilith_tests::failover::state;
 use trilith_tests::lab::Lab;

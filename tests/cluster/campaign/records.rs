@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, from_value};
-use trilith_core::cluster::fencing::Availability;
-use trilith_core::cluster::vms::api::{NodeList, VmList, VmView};
-use trilith_core::types::names::NodeName;
+use trilith_cluster::fencing::Availability;
+use trilith_cluster::vms::api::{NodeList, VmList, VmView};
 use trilith_tests::api::ask;
 use trilith_tests::lab::Lab;
+use trilith_types::names::NodeName;
 
 use super::power::Power;
 

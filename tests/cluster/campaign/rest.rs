@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use trilith_core::cluster::vms::api::{ViewState, VmView};
+use trilith_cluster::vms::api::{ViewState, VmView};
 use trilith_tests::failover::{is_ready, state};
 use trilith_tests::lab::{Container, Lab};
 use trilith_tests::quorums::{all_formed, nodes};

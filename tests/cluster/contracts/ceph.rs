@@ -3,7 +3,7 @@
 use std::future::ready;
 
 use anyhow::{Context as _, Result};
-use trilith_core::config::cluster_file::NetworkName;
+use trilith_config::cluster_file::NetworkName;
 use trilith_sim::contract::all;
 use trilith_sim::contract::ceph::{Programs, blocklist_shuts_a_node_out, volumes_behave};
 use trilith_tests::lab::{Container, Lab, Spec};

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use trilith_core::cluster::overview::Attention;
-use trilith_core::node::ceph::pools::health::AGES;
+use trilith_cluster::problems::Attention;
+use trilith_node::ceph::pools::health::AGES;
 use trilith_tests::api::{COUNTER, cluster, trilith};
 use trilith_tests::command::{output, run};
 use trilith_tests::lab::{Container, Lab};

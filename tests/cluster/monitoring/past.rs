@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, ensure};
-use trilith_core::cluster::history::{Graph, GraphList, HistoryPage, Logs};
+use trilith_cluster::history::{Graph, GraphList, HistoryPage, Logs};
 use trilith_tests::api::{ask, curl, trilith};
 use trilith_tests::command::run;
 use trilith_tests::lab::Lab;

@@ -9,9 +9,9 @@ use std::{env, thread};
 
 use anyhow::{Context as _, Result, ensure};
 use fastrand::Rng;
-use trilith_core::cluster::replicas::api::ReplicaState::{Source, Standby, Superseded};
-use trilith_core::cluster::replicas::api::ReplicaView;
-use trilith_core::cluster::replicas::steps::PATIENCE;
+use trilith_cluster::replicas::api::ReplicaState::{Source, Standby, Superseded};
+use trilith_cluster::replicas::api::ReplicaView;
+use trilith_cluster::replicas::steps::PATIENCE;
 use trilith_tests::api::{COUNTER, add_image, ask};
 use trilith_tests::command::{output, run};
 use trilith_tests::journal;

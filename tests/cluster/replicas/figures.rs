@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use anyhow::{Result, anyhow, ensure};
-use trilith_core::cluster::replicas::api::ReplicaState::{Source, Superseded};
+use trilith_cluster::replicas::api::ReplicaState::{Source, Superseded};
 use trilith_tests::api::COUNTER;
 use trilith_tests::command::run;
 

@@ -1,9 +1,9 @@
 //! A VM with UEFI, a TPM and a card in a network is tried from an older copy, and moves to the peer after a cancelled move.
 
 use anyhow::{Context as _, Result, ensure};
-use trilith_core::cluster::replicas::api::ReplicaState::Source;
-use trilith_core::types::vms::volumes;
+use trilith_cluster::replicas::api::ReplicaState::Source;
 use trilith_tests::api::ask;
+use trilith_types::vms::volumes;
 
 use super::pair::{self, Pair, until};
 use crate::site::Site;

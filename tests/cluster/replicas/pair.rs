@@ -5,7 +5,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use trilith_core::cluster::replicas::api::{ReplicaState, ReplicaView};
+use trilith_cluster::replicas::api::{ReplicaState, ReplicaView};
 use trilith_tests::command::{output, run};
 use trilith_tests::pair::connected;
 use trilith_tests::quorums::PATIENCE;

@@ -2,7 +2,7 @@
 //! health check.
 
 use anyhow::{Result, ensure};
-use trilith_core::lifecycle::update;
+use trilith_lifecycle::update;
 use trilith_tests::firmware::{Firmware, upgrade};
 use trilith_tests::lab::Lab;
 use trilith_tests::quorums::{PATIENCE, all_formed};

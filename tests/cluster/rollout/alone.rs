@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_yaml::Value;
-use trilith_core::cluster::vms::api::ViewState;
+use trilith_cluster::vms::api::ViewState;
 use trilith_tests::api::{COUNTER, add_image, trilith};
 use trilith_tests::command::run;
 use trilith_tests::firmware::{Firmware, upgrade};

@@ -6,11 +6,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use trilith_core::lifecycle::health_check::{RUN, STATE};
-use trilith_core::types::status::trial::{TrialReport, TrialState, Verdict};
+use trilith_lifecycle::health_check::{RUN, STATE};
 use trilith_tests::firmware::{Firmware, upgrade};
 use trilith_tests::lab::{Container, Lab};
 use trilith_tests::quorums::{PATIENCE, all_formed};
+use trilith_types::status::trial::{TrialReport, TrialState, Verdict};
 
 use super::rolling::{FIRST, SECOND, follow, holder, noout};
 use super::with_slots;

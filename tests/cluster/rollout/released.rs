@@ -9,8 +9,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use tempfile::NamedTempFile;
-use trilith_core::cluster::overview::{Cause, Overview};
-use trilith_core::cluster::vms::api::ViewState;
+use trilith_cluster::overview::Overview;
+use trilith_cluster::problems::Cause;
+use trilith_cluster::vms::api::ViewState;
 use trilith_tests::api::{prepare, trilith};
 use trilith_tests::command::output;
 use trilith_tests::firmware::{Firmware, upgrade};

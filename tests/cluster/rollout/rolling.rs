@@ -10,12 +10,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::Value;
-use trilith_core::types::version::Version;
 use trilith_tests::clients::account;
 use trilith_tests::clients::writers::Writers;
 use trilith_tests::firmware::{Firmware, upgrade};
 use trilith_tests::lab::{Container, Lab};
 use trilith_tests::quorums::{PATIENCE, all_formed, ceph};
+use trilith_types::version::Version;
 
 use super::{the_order_is_right, with_slots};
 

@@ -8,7 +8,7 @@ use std::thread;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use tempfile::TempDir;
-use trilith_core::lifecycle::update::source::{PATH, TIMESTAMP};
+use trilith_lifecycle::update::source::{PATH, TIMESTAMP};
 use trilith_tests::artifact;
 use trilith_tests::clients::writers::Writers;
 use trilith_tests::command::{attempt, run};

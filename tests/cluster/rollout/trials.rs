@@ -5,11 +5,11 @@ use std::fmt::Write as _;
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
-use trilith_core::lifecycle::health_check;
-use trilith_core::types::status::trial::FailedList;
+use trilith_lifecycle::health_check;
 use trilith_tests::firmware::{Firmware, upgrade};
 use trilith_tests::lab::Lab;
 use trilith_tests::quorums::{PATIENCE, all_formed};
+use trilith_types::status::trial::FailedList;
 
 use super::rolling::{FIRST, SECOND, follow, holder, noout, version};
 use super::with_slots;

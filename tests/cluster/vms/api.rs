@@ -6,7 +6,7 @@ use std::thread;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
-use trilith_core::cluster::vms::api::events::Event;
+use trilith_cluster::vms::api::events::Event;
 use trilith_tests::api::{ask, curl};
 use trilith_tests::lab::Lab;
 use trilith_tests::quorums::{PATIENCE, all_formed, leader};

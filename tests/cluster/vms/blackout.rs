@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use tempfile::TempDir;
-use trilith_core::cluster::overview::Cause;
-use trilith_core::cluster::shutdown::site::Phase;
-use trilith_core::cluster::shutdown::ups::Supply;
-use trilith_core::cluster::vms::api::ViewState;
+use trilith_cluster::problems::Cause;
+use trilith_cluster::shutdown::site::Phase;
+use trilith_cluster::shutdown::ups::Supply;
+use trilith_cluster::vms::api::ViewState;
 use trilith_tests::artifact;
 use trilith_tests::command::{output, run};
 use trilith_tests::failover::{ready, state};

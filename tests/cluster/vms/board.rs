@@ -2,14 +2,14 @@
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
-use trilith_core::node::vms::definition::{Processor, definition};
-use trilith_core::node::vms::orders::Desired;
-use trilith_core::types::names::VmId;
-use trilith_core::types::vms::Order;
-use trilith_core::types::vms::features::Features;
+use trilith_node::vms::definition::{Processor, definition};
+use trilith_node::vms::orders::Desired;
 use trilith_tests::counter;
 use trilith_tests::lab::Lab;
 use trilith_tests::scenarios::Scenarios;
+use trilith_types::names::VmId;
+use trilith_types::vms::Order;
+use trilith_types::vms::features::Features;
 
 use super::{LIKE, SOON, add_image, cluster, count, node, process, trilith, vm};
 

@@ -5,8 +5,8 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
 use tempfile::NamedTempFile;
-use trilith_core::cluster::vms::api::ViewState;
-use trilith_core::cluster::vms::tasks::{TaskList, TaskState};
+use trilith_cluster::vms::api::ViewState;
+use trilith_cluster::vms::tasks::{TaskList, TaskState};
 use trilith_tests::api::{add_image, ask, prepare};
 use trilith_tests::lab::{Container, Lab, Spec};
 use trilith_tests::quorums::{PATIENCE, start};

@@ -4,13 +4,13 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use trilith_core::cluster::vms::api::VmView;
-use trilith_core::cluster::vms::storage;
-use trilith_core::types::vms::volumes;
+use trilith_cluster::vms::api::VmView;
+use trilith_cluster::vms::storage;
 use trilith_tests::api::{cluster, trilith};
 use trilith_tests::artifact;
 use trilith_tests::command::run;
 use trilith_tests::lab::Lab;
+use trilith_types::vms::volumes;
 
 /// Each certificate with its variable.
 const CERTIFICATES: [(&str, &str); 7] = [

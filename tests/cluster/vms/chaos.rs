@@ -6,11 +6,11 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use trilith_core::cluster::vms::api::{ViewState, VmView};
-use trilith_core::cluster::vms::volume::{VolumeState, VolumeView};
-use trilith_core::types::names::VolumeName;
-use trilith_core::types::vms::{Power, volumes};
+use trilith_cluster::vms::api::{ViewState, VmView};
+use trilith_cluster::vms::volume::{VolumeState, VolumeView};
 use trilith_tests::lab::Lab;
+use trilith_types::names::VolumeName;
+use trilith_types::vms::{Power, volumes};
 
 use super::{LIKE, cluster, trilith, vms};
 use crate::say;

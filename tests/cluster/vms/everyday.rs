@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::{Result, ensure};
-use trilith_core::cluster::vms::storage::PROGRAM;
+use trilith_cluster::vms::storage::PROGRAM;
 use trilith_tests::counter;
 use trilith_tests::lab::Lab;
 use trilith_tests::quorums::PATIENCE;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use tempfile::TempDir;
-use trilith_core::cluster::vms::api::ViewState;
+use trilith_cluster::vms::api::ViewState;
 use trilith_tests::artifact;
 use trilith_tests::command::{attempt, run};
 use trilith_tests::lab::Lab;

@@ -3,8 +3,8 @@
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
-use trilith_core::cluster::vms::api::{ViewState, VmView};
-use trilith_core::node::vms::definition::mac;
+use trilith_cluster::vms::api::{ViewState, VmView};
+use trilith_node::vms::definition::mac;
 use trilith_tests::command::run;
 use trilith_tests::failover::{bring_back, ready, runs_elsewhere, state};
 use trilith_tests::floating::{ADDRESS, during_takeover};

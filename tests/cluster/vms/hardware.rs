@@ -3,10 +3,10 @@
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
-use trilith_core::cluster::vms::api::ViewState;
-use trilith_core::cluster::vms::placement::overhead::DISK;
-use trilith_core::types::vms::SHUTDOWN_TIMEOUT;
+use trilith_cluster::vms::api::ViewState;
+use trilith_cluster::vms::placement::overhead::DISK;
 use trilith_tests::lab::Lab;
+use trilith_types::vms::SHUTDOWN_TIMEOUT;
 
 use super::{LIKE, SOON, cluster, count, node, process, refused, trilith, vm};
 use crate::say;

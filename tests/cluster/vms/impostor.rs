@@ -6,7 +6,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 use serde_yaml::Value;
 use tempfile::NamedTempFile;
-use trilith_core::node::vms::definition::macs;
+use trilith_node::vms::definition::macs;
 use trilith_tests::api::prepare;
 use trilith_tests::artifact;
 use trilith_tests::command::{output, run};

@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::process::Stdio;
 
 use anyhow::{Context as _, Result, ensure};
-use trilith_core::cluster::vms::api::ViewState;
+use trilith_cluster::vms::api::ViewState;
 use trilith_tests::counter;
 use trilith_tests::lab::Lab;
 

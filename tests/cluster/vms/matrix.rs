@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
-use trilith_core::config::operators;
+use trilith_config::operators;
 use trilith_tests::command::run;
 use trilith_tests::lab::{Container, Lab};
 use trilith_tests::quorums::address;

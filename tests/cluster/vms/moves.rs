@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use anyhow::{Result, bail, ensure};
-use trilith_core::cluster::vms::api::{ViewState, VmView};
+use trilith_cluster::vms::api::{ViewState, VmView};
 use trilith_tests::lab::Lab;
 use trilith_tests::quorums::PATIENCE;
 

@@ -9,7 +9,7 @@ use std::time::Instant;
 use anyhow::{Context as _, Result, anyhow, ensure};
 use serde_json::json;
 use tempfile::NamedTempFile;
-use trilith_core::cluster::networks::api::PortView;
+use trilith_cluster::networks::api::PortView;
 use trilith_tests::api::{ask, prepare};
 use trilith_tests::artifact;
 use trilith_tests::command::run;

@@ -5,7 +5,7 @@ use std::process::{Child, ChildStderr, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use trilith_core::cluster::vms::api::ViewState;
+use trilith_cluster::vms::api::ViewState;
 use trilith_tests::artifact;
 use trilith_tests::command::run;
 use trilith_tests::failover::{ready, state};

@@ -4,7 +4,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, ensure};
-use trilith_core::cluster::vms::api::ViewState;
+use trilith_cluster::vms::api::ViewState;
 use trilith_tests::api::cluster;
 use trilith_tests::bmc::Bmc;
 use trilith_tests::failover::{Writer, bring_back, ready, runs_elsewhere, state};

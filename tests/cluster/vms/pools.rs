@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::{Context as _, Result, ensure};
-use trilith_core::cluster::vms::pools::Pool;
+use trilith_cluster::vms::pools::Pool;
 use trilith_tests::command::run;
 use trilith_tests::lab::Lab;
 use trilith_tests::quorums::PATIENCE;

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::net::TcpListener;
 
 use anyhow::{Context as _, Result, ensure};
-use trilith_core::cluster::vms::api::ViewState;
+use trilith_cluster::vms::api::ViewState;
 use trilith_tests::bmc::{ADDRESS, Bmc, PASSWORD, USER};
 use trilith_tests::command::run;
 use trilith_tests::failover::{bring_back, quick_cluster, ready, state};

@@ -1,7 +1,7 @@
 //! Tests moves from a node that is no coordinator: a coordinator is the client of libvirt on both nodes.
 
 use anyhow::{Result, ensure};
-use trilith_core::cluster::vms::api::ViewState;
+use trilith_cluster::vms::api::ViewState;
 use trilith_tests::lab::Lab;
 use trilith_tests::quorums::PATIENCE;
 

@@ -1,10 +1,10 @@
 //! Tests the options for hardware, the switch of Secure Boot, protection and released memory.
 
 use anyhow::{Context, Result, ensure};
-use trilith_core::cluster::vms::storage::PROGRAM;
-use trilith_core::types::vms::volumes;
+use trilith_cluster::vms::storage::PROGRAM;
 use trilith_tests::api::ask;
 use trilith_tests::lab::Lab;
+use trilith_types::vms::volumes;
 
 use super::{LIKE, SOON, count, node, process, refused, trilith, vm};
 

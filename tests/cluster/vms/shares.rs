@@ -5,7 +5,7 @@ use std::process::{Child, ChildStdout, Stdio};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::json;
-use trilith_core::cluster::shares::{Chap, SERVING, ShareView};
+use trilith_cluster::shares::{Chap, SERVING, ShareView};
 use trilith_tests::api::{ask, prepare};
 use trilith_tests::failover::ready;
 use trilith_tests::lab::{Lab, Spec};

@@ -3,9 +3,9 @@
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use trilith_core::cluster::vms::api::VmView;
-use trilith_core::cluster::vms::snapshots::Snapshot;
-use trilith_core::cluster::vms::storage::PROGRAM;
+use trilith_cluster::vms::api::VmView;
+use trilith_cluster::vms::storage::PROGRAM;
+use trilith_protocol::volumes::snapshots::Snapshot;
 use trilith_tests::lab::Lab;
 use trilith_tests::quorums::PATIENCE;
 

@@ -8,16 +8,16 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use tempfile::{NamedTempFile, TempDir};
-use trilith_core::cluster::vms::api::ViewState;
-use trilith_core::cluster::vms::usage::{ConsumerKind, Usage};
-use trilith_core::cluster::vms::volume::VolumeView;
-use trilith_core::types::vms::volumes;
+use trilith_cluster::usage::{ConsumerKind, Usage};
+use trilith_cluster::vms::api::ViewState;
+use trilith_cluster::vms::volume::VolumeView;
 use trilith_tests::api::{add_image, trilith};
 use trilith_tests::command::{output, run};
 use trilith_tests::journal;
 use trilith_tests::lab::{Container, Lab, Spec};
 use trilith_tests::quorums::{ceph, start};
 use trilith_tests::scenarios::Scenarios;
+use trilith_types::vms::volumes;
 
 use super::{vm, writer};
 use crate::say;

@@ -3,8 +3,8 @@
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
-use trilith_core::cluster::vms::api::ViewState;
-use trilith_core::cluster::vms::storage::jobs::STALLED;
+use trilith_cluster::vms::api::ViewState;
+use trilith_cluster::vms::storage::jobs::STALLED;
 use trilith_tests::api::{ask, cluster};
 use trilith_tests::lab::Lab;
 use trilith_tests::quorums::PATIENCE;

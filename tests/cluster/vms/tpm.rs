@@ -1,7 +1,7 @@
 //! Tests that the state of a VM's TPM is in Ceph.
 
 use anyhow::{Result, ensure};
-use trilith_core::cluster::vms::storage::PROGRAM;
+use trilith_cluster::vms::storage::PROGRAM;
 use trilith_tests::lab::Lab;
 
 use super::{LIKE, SOON, count, node, trilith, vm};

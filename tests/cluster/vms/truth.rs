@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use tempfile::NamedTempFile;
-use trilith_core::cluster::overview::{Cause, DataState, Overview};
+use trilith_cluster::overview::{DataState, Overview};
+use trilith_cluster::problems::Cause;
 use trilith_tests::api::prepare;
 use trilith_tests::artifact;
 use trilith_tests::command::{output, run};
@@ -119,7 +120,7 @@ fn a_new_cluster_is_well(lab: &Lab) -> Result<()> {
 /// Whether rules fail depends on the host's kernel. The file for the responder is the next step of the same pass, and a
 /// folder in the place of its draft makes that fail on any host.
 fn a_node_that_cannot_set_up_networks_is_an_alert(lab: &Lab) -> Result<()> {
-    let (node, file) = (lab.node("n4")?, trilith_core::node::vm_networks::answers::FILE);
+    let (node, file) = (lab.node("n4")?, trilith_node::vm_networks::answers::FILE);
     node.shell(&format!("mkdir {file}.new && systemctl restart trilith-network"))?;
     shows(lab, "n4: networks of VMs: cannot")?;
     within(PATIENCE, || {

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use tempfile::NamedTempFile;
-use trilith_core::cluster::vms::api::ViewState;
+use trilith_cluster::vms::api::ViewState;
 use trilith_tests::api::prepare;
 use trilith_tests::artifact;
 use trilith_tests::failover::{ready, state};

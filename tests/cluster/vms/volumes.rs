@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use trilith_core::cluster::vms::volume::VolumeView;
+use trilith_cluster::vms::volume::VolumeView;
 use trilith_tests::command::run;
 use trilith_tests::counter;
 use trilith_tests::lab::Lab;

@@ -1,11 +1,11 @@
 //! A VM that writes numbered blocks while a test goes on.
 
 use anyhow::{Result, ensure};
-use trilith_core::types::vms::volumes;
 use trilith_tests::api::{add_image, trilith};
 use trilith_tests::command::output;
 use trilith_tests::journal;
 use trilith_tests::lab::Lab;
+use trilith_types::vms::volumes;
 
 use super::vm;
 

@@ -4,9 +4,9 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use trilith_core::cluster::vms::api::ViewState;
-use trilith_core::types::vms::SHUTDOWN_TIMEOUT;
+use trilith_cluster::vms::api::ViewState;
 use trilith_tests::journal;
+use trilith_types::vms::SHUTDOWN_TIMEOUT;
 
 use super::{LIKE, add_image, cluster, process, trilith, vm};
 

@@ -6,6 +6,7 @@
 #![expect(clippy::panic, reason = "only tests use this crate, and a test fails by a panic")]
 
 mod case; // the format of a file with sections
+mod plans; // the plans of a subject of the agent
 #[cfg(test)]
 mod tests;
 
@@ -14,6 +15,7 @@ use std::path::{Path, PathBuf};
 use std::{env, fs};
 
 pub use case::Case;
+pub use plans::check_plans;
 
 const PLANS: &str = "agent/core/plans";
 /// The number of lines of each text that the report of a difference shows.

@@ -2,7 +2,7 @@
 
 use std::net::Ipv6Addr;
 
-use trilith_core::types::names::MacAddr;
+use trilith_types::names::MacAddr;
 
 /// The NIC of the VM.
 pub(super) const CARD: MacAddr = MacAddr([0x52, 1, 2, 3, 4, 5]);

@@ -17,17 +17,17 @@ use nix::sys::socket::{
 };
 use nix::unistd::Pid;
 use tempfile::TempDir;
-use trilith_core::config::bundle::Bundle;
-use trilith_core::node::desired;
-use trilith_core::node::render::Size;
-use trilith_core::node::services::owned::networks::SECRETS;
-use trilith_core::node::vm_networks::guard::LOADED;
-use trilith_core::types::networks::catalog::{Catalog, FILE, Finding, REPORT, Report, Routing};
+use trilith_config::bundle::Bundle;
+use trilith_node::desired;
+use trilith_node::render::Size;
+use trilith_node::services::owned::networks::SECRETS;
+use trilith_node::vm_networks::guard::LOADED;
 use trilith_tests::artifact;
 use trilith_tests::cluster::Cluster;
 use trilith_tests::command::{run, sh};
 use trilith_tests::network::{Neighbour, Network};
 use trilith_tests::quorums::within;
+use trilith_types::networks::catalog::{Catalog, FILE, Finding, REPORT, Report, Routing};
 
 use super::frames::{CARD, OWN_MAC};
 

@@ -29,9 +29,9 @@ use hyper_util::service::TowerToHyperService;
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 use trilith_api::Client;
-use trilith_core::cluster::overview::Overview;
-use trilith_core::config::operators::{Operator, Right};
-use trilith_core::types::names::NodeId;
+use trilith_cluster::overview::Overview;
+use trilith_config::operators::{Operator, Right};
+use trilith_types::names::NodeId;
 
 use crate::world::process::Process;
 use crate::world::server::Server;

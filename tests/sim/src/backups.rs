@@ -10,12 +10,12 @@ use anyhow::Result;
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, split};
 use tokio::time::sleep;
-use trilith_core::cluster::backups::orders::{Reply, Request, SOCKET};
-use trilith_core::cluster::backups::{Backup, BackupId, Header};
-use trilith_core::cluster::vms::snapshots::Snapshot;
-use trilith_core::types::names::NodeId;
+use trilith_cluster::backups::orders::{Reply, Request, SOCKET};
+use trilith_cluster::backups::{Backup, BackupId, Header};
 use trilith_host::net::{Address, Stream};
 use trilith_host::task::spawn_local;
+use trilith_protocol::volumes::snapshots::Snapshot;
+use trilith_types::names::NodeId;
 
 use crate::world::process::Process;
 use crate::world::server::Server;

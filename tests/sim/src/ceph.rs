@@ -14,8 +14,8 @@ use anyhow::Result;
 use serde_json::Value;
 use tokio::io::{AsyncWriteExt as _, DuplexStream};
 use tokio::time::{sleep, timeout};
-use trilith_core::cluster::vms::storage;
-use trilith_core::types::names::NodeId;
+use trilith_cluster::vms::storage;
+use trilith_types::names::NodeId;
 
 use crate::world::process::{Invocation, Process};
 use crate::world::server::Server;

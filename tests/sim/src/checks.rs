@@ -23,7 +23,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
-use trilith_core::types::names::{NodeId, VmId};
+use trilith_types::names::{NodeId, VmId};
 
 use crate::backups::{self, Part};
 use crate::cluster::Shape;

@@ -6,9 +6,9 @@ use std::slice::from_ref;
 use std::time::Duration;
 
 use tokio::time::sleep;
-use trilith_core::config::cluster_file::NetworkName;
-use trilith_core::types::names::NodeId;
-use trilith_core::types::vms::volumes;
+use trilith_config::cluster_file::NetworkName;
+use trilith_types::names::NodeId;
+use trilith_types::vms::volumes;
 
 use crate::plan::{Fault, Service, Way, Who, line};
 use crate::truth::{primaries, records};

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use anyhow::Result;
 use tokio::sync::watch;
-use trilith_core::cluster::keeper::filter::Table;
-use trilith_core::config::cluster_file::{LinkKind, NetworkName};
-use trilith_core::node::render::keeper::Settings;
-use trilith_core::types::names::{MacAddr, NodeId, VmId};
+use trilith_config::cluster_file::{LinkKind, NetworkName};
 use trilith_host::Parts;
 use trilith_keeper::freezer::Order;
 use trilith_keeper::{Filter, Journal, Link, Links, Sink, System};
+use trilith_node::render::keeper::Settings;
+use trilith_protocol::keeper::filter::Table;
+use trilith_types::names::{MacAddr, NodeId, VmId};
 
 use crate::world::process::Process;
 use crate::world::server::Server;

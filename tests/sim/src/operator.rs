@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use trilith_core::cluster::rollout::command::Command;
-use trilith_core::cluster::vms::Volumes;
-use trilith_core::types::names::NodeId;
-use trilith_core::types::version::Version;
-use trilith_core::types::vms::{UPSTREAM, volumes};
+use trilith_cluster::rollout::command::Command;
+use trilith_cluster::vms::Volumes;
+use trilith_types::names::NodeId;
+use trilith_types::version::Version;
+use trilith_types::vms::{UPSTREAM, volumes};
 
 use crate::faults::find;
 use crate::plan::{Action, line};

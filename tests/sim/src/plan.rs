@@ -4,7 +4,7 @@ use std::fmt;
 
 use anyhow::{Result, ensure};
 use serde::{Deserialize, Serialize};
-use trilith_core::config::cluster_file::NetworkName;
+use trilith_config::cluster_file::NetworkName;
 
 use crate::cluster::Shape;
 

@@ -14,9 +14,9 @@ use hyper_util::rt::TokioIo;
 use serde_json::Value;
 use tokio::io::duplex;
 use trilith_controller::Endpoints;
-use trilith_core::types::names::Host;
 use trilith_host::net::Stream;
 use trilith_host::{Boxed, Parts};
+use trilith_types::names::Host;
 
 use crate::world::process::Process;
 use crate::world::server::Server;

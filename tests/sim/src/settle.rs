@@ -10,13 +10,13 @@
 use std::time::Duration;
 
 use tokio::time::sleep;
-use trilith_core::cluster::backups::jobs::Job;
-use trilith_core::cluster::backups::snapshots;
-use trilith_core::cluster::records::copy;
-use trilith_core::cluster::vms::storage::only_seeds;
-use trilith_core::cluster::vms::tasks::{Task, TaskState};
-use trilith_core::cluster::vms::{Vm, Volumes};
-use trilith_core::types::vms::volumes;
+use trilith_cluster::backups::jobs::Job;
+use trilith_cluster::backups::snapshots;
+use trilith_cluster::records::copy;
+use trilith_cluster::vms::storage::only_seeds;
+use trilith_cluster::vms::tasks::{Task, TaskState};
+use trilith_cluster::vms::{Vm, Volumes};
+use trilith_types::vms::volumes;
 
 use crate::node::{self, Qemu};
 use crate::operator::{act, has_shut_down, missing_release};
@@ -185,8 +185,9 @@ fn left_over(records: &Records, qemus: &[Qemu]) -> Option<String> {
 
 /// A snapshot that a backup has taken and not deleted.
 fn backup_snapshot() -> Option<String> {
-    let is_temporary =
-        |label: &String| label.split(':').next().and_then(snapshots::target).is_some();
+    let is_temporary = |label: &String| {
+        label.split(':').next().and_then(trilith_protocol::volumes::snapshots::target).is_some()
+    };
     ceph::images().into_iter().find_map(|(name, image)| {
         Some(format!("{name} has the snapshot {}", image.snapshots.into_keys().find(is_temporary)?))
     })

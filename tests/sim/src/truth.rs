@@ -5,15 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
-use trilith_core::cluster::fencing::{Fence, Hold};
-use trilith_core::cluster::records::TREE;
-use trilith_core::cluster::rollout::{NodeUpgrade, Request};
-use trilith_core::cluster::shutdown::site::Shutdown;
-use trilith_core::cluster::vms::{NodeVms, Vm, Volumes};
-use trilith_core::config::cluster_file::NetworkName;
-use trilith_core::node::render::rollout::settings::TREE as ROLLOUT;
-use trilith_core::types::names::{NodeId, VmId};
-use trilith_core::types::vms::Power;
+use trilith_cluster::fencing::{Fence, Hold};
+use trilith_cluster::records::TREE;
+use trilith_cluster::rollout::{NodeUpgrade, Request};
+use trilith_cluster::shutdown::site::Shutdown;
+use trilith_cluster::vms::{NodeVms, Vm, Volumes};
+use trilith_config::cluster_file::NetworkName;
+use trilith_node::render::rollout::settings::TREE as ROLLOUT;
+use trilith_types::names::{NodeId, VmId};
+use trilith_types::vms::Power;
 
 use crate::faults::{self, Present};
 use crate::world::network::Route;

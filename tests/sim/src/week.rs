@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use anyhow::Result;
 use tokio::time::sleep;
-use trilith_core::cluster::backups::jobs::Job;
-use trilith_core::cluster::records::TREE;
-use trilith_core::cluster::vms::tasks::{Task, TaskState};
+use trilith_cluster::backups::jobs::Job;
+use trilith_cluster::records::TREE;
+use trilith_cluster::vms::tasks::{Task, TaskState};
 
 use crate::cluster::Shape;
 use crate::operator::{act, contact};

@@ -14,9 +14,9 @@ use fastrand::Rng;
 use tokio::runtime::{Builder, RngSeed};
 use tokio::task::LocalSet;
 use tokio::time::Instant;
-use trilith_core::config::cluster_file::{Config, NetworkName};
-use trilith_core::types::names::NodeId;
+use trilith_config::cluster_file::{Config, NetworkName};
 use trilith_host::Parts;
+use trilith_types::names::NodeId;
 
 pub mod network; // cuts, delays and TCP connections
 pub mod process; // processes, which can be stopped and killed

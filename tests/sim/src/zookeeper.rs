@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use trilith_core::cluster::records::part::SMALL;
-use trilith_core::config::cluster_file::NetworkName;
-use trilith_core::types::names::NodeId;
+use trilith_cluster::records::part::SMALL;
+use trilith_config::cluster_file::NetworkName;
 use trilith_host::Parts;
+use trilith_types::names::NodeId;
 
 use crate::world::network::Route;
 use crate::world::server::Server;

@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use tempfile::TempDir;
-use trilith_core::types::architecture::Architecture;
+use trilith_types::architecture::Architecture;
 
 use super::{
     Disk, FIRMWARE, Machine, Nic, SECURE_FIRMWARE, UUID, VARIABLES, in_tools_with, nic, tpm,

@@ -8,8 +8,6 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use serde_yaml::Value;
 use tempfile::TempDir;
-use trilith_core::types::status::State;
-use trilith_core::types::version::Version;
 use trilith_tests::artifact;
 use trilith_tests::cluster::Cluster;
 use trilith_tests::laid::{lay, stage};
@@ -19,6 +17,8 @@ use trilith_tests::node::Node;
 use trilith_tests::operator::{Operator, version};
 use trilith_tests::server::Server;
 use trilith_tests::upgrade::Request;
+use trilith_types::status::State;
+use trilith_types::version::Version;
 
 use super::cases::LIMIT;
 use crate::discover::LESS_COMPILING;

@@ -5,12 +5,12 @@ use std::fs;
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use trilith_core::types::version::Version;
 use trilith_tests::machine::{BOOT, REACTION};
 use trilith_tests::node::Node;
 use trilith_tests::operator::{Operator, sign_as_a_stranger};
 use trilith_tests::uki::Uki;
 use trilith_tests::upgrade::{self, ESP, Ended, Request};
+use trilith_types::version::Version;
 
 use super::bench::{Bench, Start};
 use super::cases::{Case, Cut, Fault, File, System, When};

@@ -12,12 +12,12 @@ use fatfs::{FileSystem, FormatVolumeOptions, FsOptions, format_volume};
 use nix::sched::{CloneFlags, unshare};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use trilith_core::node::vms::gateway::arguments;
-use trilith_core::types::architecture::Architecture;
+use trilith_node::vms::gateway::arguments;
 use trilith_tests::artifact;
 use trilith_tests::command::{run, sh};
 use trilith_tests::program::{PATIENCE, Program};
 use trilith_tests::qmp::Qmp;
+use trilith_types::architecture::Architecture;
 
 const QEMU: &str = "qemu-system-x86_64 -M q35 -m 512 -nodefaults -display none -serial stdio \
     -kernel system/kernel -initrd system/initrd -qmp unix:qmp,server,wait=off \

@@ -10,7 +10,7 @@ use anyhow::{Result, ensure};
 use nix::fcntl::OFlag;
 use serde_json::json;
 use tempfile::TempDir;
-use trilith_core::node::ceph::osds::layout::METADATA;
+use trilith_node::ceph::osds::layout::METADATA;
 use trilith_tests::artifact;
 use trilith_tests::command::{attempt, run, sh};
 use trilith_tests::installed::make_osd;

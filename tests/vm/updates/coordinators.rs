@@ -8,8 +8,8 @@ use std::path::Path;
 use std::thread;
 
 use anyhow::{Context as _, Result, ensure};
-use trilith_core::lifecycle::update::source::TIMESTAMP;
-use trilith_core::node::render::rollout::settings::SOCKET;
+use trilith_lifecycle::update::source::TIMESTAMP;
+use trilith_node::render::rollout::settings::SOCKET;
 use trilith_tests::command::attempt;
 use trilith_tests::network::Neighbour;
 

@@ -14,7 +14,6 @@ use anyhow::{Context as _, Result, ensure};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use tempfile::TempDir;
-use trilith_core::types::status::update::State;
 use trilith_tests::artifact;
 use trilith_tests::build::divided;
 use trilith_tests::cluster::Cluster;
@@ -22,6 +21,7 @@ use trilith_tests::command::sh;
 use trilith_tests::loops::Loop;
 use trilith_tests::network::{Neighbour, Network};
 use trilith_tests::program::Program;
+use trilith_types::status::update::State;
 
 use super::METADATA;
 use super::world::{STAGED, World};

@@ -12,15 +12,15 @@ use anyhow::{Context as _, Result, bail, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tempfile::TempDir;
-use trilith_core::lifecycle::release::description;
-use trilith_core::types::names::sha256_hex;
-use trilith_core::types::status::update::State;
+use trilith_lifecycle::release::description;
 use trilith_tests::artifact;
 use trilith_tests::build::{Build, divided};
 use trilith_tests::command::run;
 use trilith_tests::loops::{self, Loop};
 use trilith_tests::machine::in_tools;
 use trilith_tests::server::Server;
+use trilith_types::names::sha256_hex;
+use trilith_types::status::update::State;
 
 use crate::releases::{Operator, said};
 

@@ -5,8 +5,8 @@ use std::fs;
 use std::path::Path;
 
 use nix::ifaddrs::getifaddrs;
-use trilith_core::node::identity::Machine;
-use trilith_core::types::names::MacAddr;
+use trilith_node::identity::Machine;
+use trilith_types::names::MacAddr;
 
 /// Folder in which the kernel shows the firmware's data about the machine (SMBIOS type 1).
 pub const FIRMWARE: &str = "/sys/class/dmi/id";

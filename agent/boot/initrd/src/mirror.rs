@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use nix::mount::umount;
-use trilith_core::lifecycle::boot::Partition;
 use trilith_disks::block::{Devices, News};
 use trilith_disks::{encrypted, exec, raid, slot, table};
+use trilith_lifecycle::boot::Partition;
 
 /// How long the second disk may take to appear. Disks behind large adapters take up to a minute.
 const PATIENCE: Duration = Duration::from_mins(1);

@@ -7,13 +7,12 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
-use trilith_core::lifecycle::boot::{self, Boot, FOLDER, Loader, Partition};
-use trilith_core::lifecycle::mirror::MIRROR_TYPE;
-use trilith_core::types::names::RootHash;
-
-use crate::bundles;
 use trilith_disks::block::{Device, Devices, News};
 use trilith_disks::{booted, efi, exec};
+use trilith_lifecycle::boot::{self, Boot, FOLDER, Loader, MIRROR_TYPE, Partition};
+use trilith_types::names::RootHash;
+
+use crate::bundles;
 
 /// Label of the ISO 9660 file system on an optical boot medium.
 const DISC: &str = "TRILITH";

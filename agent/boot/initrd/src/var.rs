@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
 use nix::mount::{MsFlags, mount};
-use trilith_core::lifecycle::boot::{self, Boot, FOLDER, Partition, VAR_TYPE};
-use trilith_core::lifecycle::mirror::{MIRROR_TYPE, WANTED};
-
-use crate::{mirror, var_disk};
 use trilith_disks::block::{Devices, News};
 use trilith_disks::encrypted::{self, Content};
 use trilith_disks::{booted, exec, raid};
+use trilith_lifecycle::boot::{self, Boot, FOLDER, MIRROR_TYPE, Partition, VAR_TYPE};
+use trilith_lifecycle::mirror::WANTED;
+
+use crate::{mirror, var_disk};
 
 /// Mount point of `/var` before the root becomes `/`.
 const HERE: &str = "/sysroot/var";

@@ -1,14 +1,14 @@
-//! Provides the disk for `/var` on a node that is not installed. [`trilith_core::lifecycle::var_disk`] plans the steps;
+//! Provides the disk for `/var` on a node that is not installed. [`trilith_lifecycle::var_disk`] plans the steps;
 //! this module runs them in the initrd, so that the node has its identity from the start.
 
 use std::path::Path;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, bail};
-use trilith_core::lifecycle::boot::Boot;
-use trilith_core::lifecycle::var_disk::{Desired, Observed, Outcome, Step, VarDisk};
-use trilith_core::types::problem::Problem;
-use trilith_core::types::subject::{Plan, Subject as _};
+use trilith_lifecycle::boot::Boot;
+use trilith_lifecycle::var_disk::{Desired, Observed, Outcome, Step, VarDisk};
+use trilith_types::problem::Problem;
+use trilith_types::subject::{Plan, Subject as _};
 
 use crate::var;
 use trilith_disks::block::{self, Device, Devices, News};

@@ -1,12 +1,12 @@
-//! Maintains the node's boot entries in the firmware, as [`trilith_core::lifecycle::efi::entries`] plans them.
+//! Maintains the node's boot entries in the firmware, as [`trilith_lifecycle::efi::entries`] plans them.
 
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
-use trilith_core::lifecycle::boot::Loader;
-use trilith_core::lifecycle::efi::Partition;
-use trilith_core::lifecycle::efi::entries::{Desired, Entries, NETWORK_FIRST};
-use trilith_core::types::subject::Subject as _;
+use trilith_lifecycle::boot::Loader;
+use trilith_lifecycle::efi::Partition;
+use trilith_lifecycle::efi::entries::{Desired, Entries, NETWORK_FIRST};
+use trilith_types::subject::Subject as _;
 
 use trilith_disks::block::{Devices, Extent};
 use trilith_disks::booted;
@@ -127,7 +127,7 @@ mod tests {
         reach(&variables, &esp("0a1b2c3d-4e5f-6071-8293-a4b5c6d7e8f9")).unwrap();
         let expected = ["Boot0000", "Boot0001", "Boot0002", "Boot0003", "BootNext", "BootOrde"];
         assert_eq!(names(), expected);
-        let order = format!("BootOrder-{}", trilith_core::lifecycle::efi::GLOBAL);
+        let order = format!("BootOrder-{}", trilith_lifecycle::efi::GLOBAL);
         let order = fs::read(folder.path().join(order)).unwrap();
         assert_eq!(order, [7, 0, 0, 0, 0, 0, 1, 0, 2, 0, 3, 0]);
 

@@ -1,12 +1,12 @@
-//! Observes a device for `/usr/lib/trilith/var-encryption`. [`trilith_core::lifecycle::var_encryption`] decides.
+//! Observes a device for `/usr/lib/trilith/var-encryption`. [`trilith_lifecycle::var_encryption`] decides.
 
 use std::fs::File;
 use std::io::{Seek as _, SeekFrom};
 use std::os::unix::fs::FileExt as _;
 
 use anyhow::{Context as _, Result};
-use trilith_core::lifecycle::var_encryption::{self, HEAD, Layout, MARK, MIB, Observed, Step};
 use trilith_disks::exec;
+use trilith_lifecycle::var_encryption::{self, HEAD, Layout, MARK, MIB, Observed, Step};
 
 /// The next step at boot, and the positions of the copy and the mark in MiB. `mark` is a file with the node's mark.
 ///

@@ -1,15 +1,15 @@
 //! The installation of a node, as a loop: observe → plan → apply → observe again, until the machine reboots.
-//! [`trilith_core::lifecycle::install`] plans the steps; this module runs them.
+//! [`trilith_lifecycle::install`] plans the steps; this module runs them.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use nix::unistd;
-use trilith_core::lifecycle::disks::{System, Var};
-use trilith_core::lifecycle::install::{FOLDER, FOLLOWED, Install, Observed, Step};
-use trilith_core::lifecycle::slots::Slot;
-use trilith_core::types::subject::{Plan, Subject as _};
+use trilith_lifecycle::disks::{System, Var};
+use trilith_lifecycle::install::{FOLDER, FOLLOWED, Install, Observed, Step};
+use trilith_lifecycle::slots::Slot;
+use trilith_types::subject::{Plan, Subject as _};
 
 use crate::boot_entries;
 use trilith_disks::block::{self, Device, Devices, News};

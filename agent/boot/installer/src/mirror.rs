@@ -1,4 +1,4 @@
-//! The mirror of the system disk, as a loop: observe → plan → apply. [`trilith_core::lifecycle::mirror`] plans the steps.
+//! The mirror of the system disk, as a loop: observe → plan → apply. [`trilith_lifecycle::mirror`] plans the steps.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -6,10 +6,10 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
-use trilith_core::lifecycle::mirror::{Desired, REQUEST, STATE, State, Step, WANTED, plan};
-use trilith_core::node::var_space::{ENCRYPTION, FOLDER};
 use trilith_disks::block::{self, Devices, News};
 use trilith_disks::{booted, raid, state, table};
+use trilith_lifecycle::mirror::{Desired, REQUEST, STATE, State, Step, WANTED, plan};
+use trilith_node::var_space::{ENCRYPTION, FOLDER};
 
 use crate::install::backoff;
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use trilith_core::types::backoff;
+use trilith_types::backoff;
 
 /// The first pause.
 const FIRST: Duration = Duration::from_secs(1);

@@ -11,12 +11,12 @@ use age::x25519::Identity;
 use anyhow::{Context as _, Result};
 use hyper::StatusCode;
 use serde_json::json;
-use trilith_core::config::bundle::Bundle;
-use trilith_core::lifecycle::netboot::{Asking, Refusal, Report, fingerprint, path, proof};
-use trilith_core::node::hardware_report::{Firmware, NicAddress};
-use trilith_core::node::identity::Machine;
-use trilith_core::types::subject::Plan;
+use trilith_config::bundle::Bundle;
 use trilith_initrd::machine;
+use trilith_lifecycle::netboot::{Asking, Refusal, Report, fingerprint, path, proof};
+use trilith_node::hardware_report::{Firmware, NicAddress};
+use trilith_node::identity::Machine;
+use trilith_types::subject::Plan;
 
 use crate::backoff::Backoff;
 use crate::http::Source;

@@ -4,8 +4,8 @@ use std::net::Ipv4Addr;
 
 use anyhow::{Context as _, Result, anyhow};
 use smoltcp::wire::{DhcpMessageType, DhcpOption, DhcpPacket, DhcpRepr, EthernetAddress};
-use trilith_core::lifecycle::netboot::lease::Times;
-use trilith_core::lifecycle::netboot::{ARCHITECTURE, VENDOR_CLASS};
+use trilith_lifecycle::netboot::lease::Times;
+use trilith_lifecycle::netboot::{ARCHITECTURE, VENDOR_CLASS};
 
 /// Options by number (RFC 2132, RFC 4578).
 const ROUTERS: u8 = 3;
@@ -176,7 +176,7 @@ fn url(packet: &DhcpPacket<&[u8]>) -> Option<String> {
 
 /// Parses a MAC address.
 pub(crate) fn mac(text: &str) -> Result<[u8; 6]> {
-    let mac = trilith_core::types::names::MacAddr::try_from(text.to_owned());
+    let mac = trilith_types::names::MacAddr::try_from(text.to_owned());
     Ok(mac.context("the NIC has a malformed MAC address")?.0)
 }
 

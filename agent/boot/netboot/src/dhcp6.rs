@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use tokio::net::UdpSocket;
 use tokio::time::{Instant, timeout_at};
-use trilith_core::lifecycle::netboot::VENDOR_CLASS;
+use trilith_lifecycle::netboot::VENDOR_CLASS;
 
 use crate::http::Source;
 use crate::links::Nic;

@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 use gpt::GptConfig;
 use gpt::disk::LogicalBlockSize;
 use nix::mount::{MsFlags, mount};
-use trilith_core::lifecycle::netboot::verity::Superblock;
+use trilith_lifecycle::netboot::verity::Superblock;
 use uuid::Uuid;
 
 use crate::say;

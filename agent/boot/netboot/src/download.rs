@@ -7,7 +7,7 @@ use std::time::Instant;
 use anyhow::{Context as _, Result, bail, ensure};
 use http_body_util::BodyExt as _;
 use hyper::StatusCode;
-use trilith_core::lifecycle::netboot::{Manifest, path};
+use trilith_lifecycle::netboot::{Manifest, path};
 use zstd::stream::raw::{DParameter, Decoder, InBuffer, Operation as _, OutBuffer};
 
 use crate::backoff::Backoff;

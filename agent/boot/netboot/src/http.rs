@@ -12,7 +12,7 @@ use hyper::{Method, Request, Response, StatusCode};
 use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-use trilith_core::lifecycle::netboot::split_url;
+use trilith_lifecycle::netboot::split_url;
 
 /// How long a server may send nothing. It holds a request for a bundle for up to 20 s.
 pub(crate) const SILENCE: Duration = Duration::from_secs(30);

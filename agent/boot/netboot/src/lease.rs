@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result};
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::UdpSocket;
 use tokio::time::{Instant, sleep, timeout_at};
-use trilith_core::lifecycle::netboot::lease::{Next, Times};
+use trilith_lifecycle::netboot::lease::{Next, Times};
 
 use crate::backoff::Backoff;
 use crate::dhcp::{self, Answer, Client, Kind};

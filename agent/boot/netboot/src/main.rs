@@ -19,10 +19,10 @@ use anyhow::{Context as _, Result};
 use clap::Parser;
 use http::Source;
 use links::Links;
-use trilith_core::lifecycle::boot::{self, Loader};
-use trilith_core::lifecycle::efi::BootedFrom;
-use trilith_core::lifecycle::netboot::SERVER;
 use trilith_disks::efi;
+use trilith_lifecycle::boot::{self, Loader};
+use trilith_lifecycle::efi::BootedFrom;
+use trilith_lifecycle::netboot::SERVER;
 
 /// Download the disk image and the node bundle on a machine that was booted from the network: the firmware reports
 /// that, or the kernel's command line names a server. Does nothing on other machines.

@@ -1,5 +1,5 @@
 //! `trilith-rados USER COMMAND…`: sends commands to Ceph's monitors through librados, each as JSON. For each it writes
-//! a line of JSON to its output, with the answer or the refusal (`trilith_core::node::ceph::pools::answer::Reply`).
+//! a line of JSON to its output, with the answer or the refusal (`trilith_node::ceph::pools::answer::Reply`).
 //!
 //! It is a program of its own because of librados' memory: linked and never called, librados makes a process 14.4 MiB
 //! larger (18.2.7, resident), where the whole agent may have 30 MiB. This program has 27 MiB and a dozen threads for 60
@@ -19,8 +19,8 @@ use std::thread;
 use serde_json::{Value, json};
 use trilith_ceph::command;
 use trilith_ceph::rados::{Rados, connect_to_ceph};
-use trilith_core::node::ceph::pools::answer::Reply;
-use trilith_core::node::services::owned::ceph::CONFIG;
+use trilith_node::ceph::pools::answer::Reply;
+use trilith_node::services::owned::ceph::CONFIG;
 
 /// Wrong arguments (sysexits.h).
 const USAGE: u8 = 64;

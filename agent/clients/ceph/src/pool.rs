@@ -5,8 +5,8 @@ use std::io;
 use std::ptr;
 use std::sync::Arc;
 
-use trilith_core::node::services::owned::ceph::CONFIG;
-use trilith_core::types::vms::volumes::POOL;
+use trilith_node::services::owned::ceph::CONFIG;
+use trilith_types::vms::volumes::POOL;
 
 use super::library::{self, BULK, Image, ListEntry, Options, bytes, done};
 pub use meter::Meter;

@@ -1,7 +1,7 @@
-//! The time for decisions ([`trilith_core::cluster::clock`]), as `trilith-clock.service` publishes it.
+//! The time for decisions ([`trilith_protocol::clock`]), as `trilith-clock.service` publishes it.
 
-use trilith_core::cluster::clock::{Clock, Time};
 use trilith_host::{clock, fs};
+use trilith_protocol::clock::{Clock, Time};
 
 /// The file with the [`Clock`], in memory. It stays valid for the whole boot.
 pub const STATE: &str = "/run/trilith-clock/clock.json";

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
-use trilith_core::lifecycle::boot::Partition;
-use trilith_core::lifecycle::disks::{Block, Facts};
+use trilith_lifecycle::boot::Partition;
+use trilith_lifecycle::disks::{Block, Facts};
 
 use crate::exec;
 

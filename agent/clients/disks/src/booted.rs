@@ -4,10 +4,10 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
-use trilith_core::lifecycle::boot::{Boot, FILE, FOLDER};
-use trilith_core::lifecycle::health_check;
-use trilith_core::types::names::RootHash;
-use trilith_core::types::status::trial::{TrialReport, TrialState};
+use trilith_lifecycle::boot::{Boot, FILE, FOLDER};
+use trilith_lifecycle::health_check;
+use trilith_types::names::RootHash;
+use trilith_types::status::trial::{TrialReport, TrialState};
 
 /// Reads the initrd's record of the disk that was booted.
 ///

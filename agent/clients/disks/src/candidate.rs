@@ -6,8 +6,8 @@ use std::io::{Read as _, Seek as _, SeekFrom};
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
-use trilith_core::lifecycle::disks::Candidate;
-use trilith_core::lifecycle::disks::erasure::Traces;
+use trilith_lifecycle::disks::Candidate;
+use trilith_lifecycle::disks::erasure::Traces;
 
 use crate::block::Device;
 use crate::{erase, exec};

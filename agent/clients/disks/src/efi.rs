@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
-use trilith_core::lifecycle::boot::Loader;
-use trilith_core::lifecycle::efi::entries::{Observed, Step, variable};
-use trilith_core::lifecycle::efi::{BootedFrom, GLOBAL, LoadOption};
+use trilith_lifecycle::boot::Loader;
+use trilith_lifecycle::efi::entries::{Observed, Step, variable};
+use trilith_lifecycle::efi::{BootedFrom, GLOBAL, LoadOption};
 
 /// Folder in which the kernel shows the variables as files `NAME-VENDOR`, with four bytes of attributes before the
 /// value.
@@ -18,7 +18,7 @@ const VARIABLES: &str = "/sys/firmware/efi/efivars";
 const LOADER: &str = "4a67b082-0a4c-41cf-b6c7-440b29bb8c4f";
 /// Vendor GUID of Trilith's own variables.
 const OWN: &str = "9c1d7b52-40e6-4a8f-b3d1-5f27e08a6c94";
-/// The variable with [`trilith_core::lifecycle::mirror::sole_mark`].
+/// The variable with [`trilith_lifecycle::mirror::sole_mark`].
 const SOLE: &str = "TrilithSoleVar";
 /// Attributes of a variable that survives a power-off and is visible to the firmware and the running system:
 /// `NON_VOLATILE`, `BOOTSERVICE_ACCESS`, `RUNTIME_ACCESS` (UEFI specification 2.10, 8.2).

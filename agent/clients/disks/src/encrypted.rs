@@ -4,8 +4,8 @@ use std::fs::File;
 use std::os::unix::fs::FileExt as _;
 
 use anyhow::{Context as _, Result};
-use trilith_core::config::bundle::Bundle;
-use trilith_core::config::secrets::services::Entry;
+use trilith_config::bundle::Bundle;
+use trilith_config::secrets::services::Entry;
 
 use crate::exec;
 

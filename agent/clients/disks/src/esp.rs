@@ -12,10 +12,10 @@ use anyhow::{Context as _, Result, ensure};
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use object::read::pe::PeFile64;
 use object::{Object as _, ObjectSection as _, ReadCache};
-use trilith_core::config::bundle::Edition;
-use trilith_core::lifecycle::boot::Name;
-use trilith_core::types::architecture::Architecture;
-use trilith_core::types::names::RootHash;
+use trilith_config::edition::Edition;
+use trilith_lifecycle::boot::Name;
+use trilith_types::architecture::Architecture;
+use trilith_types::names::RootHash;
 
 mod loaders; // the boot loader, at both paths
 mod mirror; // the copy on a second disk

@@ -4,10 +4,10 @@
 use std::path::PathBuf;
 
 use anyhow::Result;
-use trilith_core::lifecycle::boot::ROOT_TYPE;
-use trilith_core::lifecycle::slots::TREE;
-use trilith_core::types::names::RootHash;
-use trilith_core::types::version::Version;
+use trilith_lifecycle::boot::ROOT_TYPE;
+use trilith_lifecycle::slots::TREE;
+use trilith_types::names::RootHash;
+use trilith_types::version::Version;
 
 use crate::block::{Device, Devices};
 

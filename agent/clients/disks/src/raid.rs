@@ -5,8 +5,9 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use trilith_core::lifecycle::mirror::{MIRROR_TYPE, Member, is_outdated};
-use trilith_core::lifecycle::slots::Part;
+use trilith_lifecycle::boot::MIRROR_TYPE;
+use trilith_lifecycle::mirror::{Member, is_outdated};
+use trilith_lifecycle::slots::Part;
 use uuid::Uuid;
 
 use crate::block::{Device, Devices};

@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::{Context as _, Result};
-use trilith_core::lifecycle::slots::OSD;
+use trilith_lifecycle::slots::OSD;
 
 use crate::block::Device;
 use crate::{erase, exec};

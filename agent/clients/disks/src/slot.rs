@@ -4,7 +4,7 @@ use std::fs::{File, OpenOptions};
 use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
 
 use anyhow::{Context as _, Result, ensure};
-use trilith_core::types::names::RootHash;
+use trilith_types::names::RootHash;
 
 use crate::exec;
 

@@ -6,12 +6,13 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
-use trilith_core::config::bundle::{Bundle, Edition};
-use trilith_core::config::enrollment::Enrollment;
-use trilith_core::lifecycle::disks::Var;
-use trilith_core::lifecycle::efi::entries::NETWORK_FIRST;
-use trilith_core::lifecycle::install::MEDIUM;
-use trilith_core::lifecycle::mirror;
+use trilith_config::bundle::Bundle;
+use trilith_config::edition::Edition;
+use trilith_config::enrollment::Enrollment;
+use trilith_lifecycle::disks::Var;
+use trilith_lifecycle::efi::entries::NETWORK_FIRST;
+use trilith_lifecycle::install::MEDIUM;
+use trilith_lifecycle::mirror;
 
 use crate::encrypted::{self, Content};
 use crate::exec;

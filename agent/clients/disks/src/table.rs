@@ -12,7 +12,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result};
 use gpt::GptConfig;
 use gpt::disk::LogicalBlockSize;
-use trilith_core::lifecycle::slots::{EMPTY, Layout, Part, Release, Slot};
+use trilith_lifecycle::slots::{EMPTY, Layout, Part, Release, Slot};
 use uuid::Uuid;
 
 use crate::block::Device;

@@ -10,10 +10,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
-use trilith_core::lifecycle::boot::Name;
-use trilith_core::lifecycle::slots::ESP;
-use trilith_core::lifecycle::update::loaders;
-use trilith_core::types::names::RootHash;
+use trilith_lifecycle::boot::Name;
+use trilith_lifecycle::slots::ESP;
+use trilith_lifecycle::update::loaders;
+use trilith_types::names::RootHash;
 
 use crate::block::Devices;
 use crate::esp::systems::STAGED;

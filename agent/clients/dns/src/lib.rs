@@ -8,11 +8,11 @@ use hickory_proto::rr::RecordType;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-use trilith_core::config::cluster_file::dns::{PORT, Server};
-use trilith_core::config::secrets::Secret;
-use trilith_core::types::dns::{Data, Update, Zone};
-use trilith_core::types::names::SecretName;
+use trilith_config::cluster_file::dns::{PORT, Server};
+use trilith_config::secrets::Secret;
 use trilith_host::Boxed;
+use trilith_types::dns::{Data, Update, Zone};
+use trilith_types::names::SecretName;
 
 use tsig::Signer;
 use wire::Answer;

@@ -2,8 +2,8 @@
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use trilith_core::config::cluster_file::dns::TsigAlgorithm;
-use trilith_core::types::dns::{CNAME, NS, TXT};
+use trilith_config::cluster_file::dns::TsigAlgorithm;
+use trilith_types::dns::{CNAME, NS, TXT};
 
 use super::*;
 

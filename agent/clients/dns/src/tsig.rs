@@ -9,7 +9,7 @@ use hickory_proto::op::Message;
 use hickory_proto::rr::TSigner;
 use hickory_proto::rr::rdata::tsig::{self, TSIG, TsigError, make_tsig_record};
 use hickory_proto::serialize::binary::BinEncoder;
-use trilith_core::config::cluster_file::dns::TsigAlgorithm;
+use trilith_config::cluster_file::dns::TsigAlgorithm;
 
 use crate::wire::{Answer, Signature, encode, name, sized};
 use crate::{Client, DnsError};

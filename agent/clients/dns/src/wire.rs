@@ -7,7 +7,7 @@ use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
 use hickory_proto::serialize::binary::{
     BinDecodable as _, BinDecoder, BinEncodable as _, BinEncoder, NameEncoding,
 };
-use trilith_core::types::dns::{Data, Update};
+use trilith_types::dns::{Data, Update};
 
 /// The size of a header in bytes.
 const HEADER: usize = 12;

@@ -17,7 +17,7 @@ use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
-use trilith_core::types::answers::{LONGEST, TooLong};
+use trilith_types::answers::{LONGEST, TooLong};
 
 /// Why a response cannot be read.
 #[derive(Debug, thiserror::Error)]

@@ -7,7 +7,7 @@ use std::ffi::{CStr, CString, c_char, c_int, c_void};
 use std::io;
 
 use libloading::Library;
-use trilith_core::cluster::keeper::filter::{Edit, Table};
+use trilith_protocol::keeper::filter::{Edit, Table};
 
 mod sets; // changes sets and maps through netlink
 

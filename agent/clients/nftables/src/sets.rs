@@ -14,7 +14,7 @@ use netlink_packet_netfilter::{
 };
 use netlink_sys::Socket;
 use netlink_sys::protocols::NETLINK_NETFILTER;
-use trilith_core::cluster::keeper::filter::{Edit, Table};
+use trilith_protocol::keeper::filter::{Edit, Table};
 
 /// The room for an answer in bytes. An error contains the message that has failed.
 const LONGEST: usize = 1024;

@@ -1,8 +1,8 @@
 //! Parses PVC's rules for nftables into typed rules. None of their text reaches nftables.
 
-use trilith_core::types::names::{BadValue, NetName};
-use trilith_core::types::networks::acl::{AclRule, Action, Direction, prefix};
-use trilith_core::types::networks::rules::Protocol;
+use trilith_types::names::{BadValue, NetName};
+use trilith_types::networks::acl::{AclRule, Action, Direction, prefix};
+use trilith_types::networks::rules::Protocol;
 
 use crate::names::label;
 

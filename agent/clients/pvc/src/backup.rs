@@ -1,7 +1,7 @@
 //! The description in a folder from `pvc vm autobackup`, `pvc vm snapshot export` or the older `pvc vm backup create`.
 
 use serde::Deserialize;
-use trilith_core::types::names::BadValue;
+use trilith_types::names::BadValue;
 
 use crate::sent::Sent;
 

@@ -1,11 +1,11 @@
 //! Parses the definition of a VM in libvirt's XML (formatdomain), as far as a VM of Trilith can have it.
 
 use roxmltree::{Document, Node};
-use trilith_core::cluster::networks::cards::bad_address;
-use trilith_core::node::vms::definition::{mac, macs};
-use trilith_core::types::architecture::Architecture;
-use trilith_core::types::names::{BadValue, MacAddr, VmId};
-use trilith_core::types::vms::{Firmware, Nic, Spec};
+use trilith_cluster::networks::cards::bad_address;
+use trilith_node::vms::definition::{mac, macs};
+use trilith_types::architecture::Architecture;
+use trilith_types::names::{BadValue, MacAddr, VmId};
+use trilith_types::vms::{Firmware, Nic, Spec};
 
 use crate::names::{self, Names};
 

@@ -8,10 +8,10 @@
 //! round continues them.
 
 use serde::{Deserialize, Serialize};
-use trilith_core::cluster::records::{Kind, Record};
-use trilith_core::cluster::vms::FORMAT;
-use trilith_core::types::names::{BadValue, VmId, VmName};
-use trilith_core::types::vms::{Disk, Power, Spec};
+use trilith_cluster::records::format::FORMAT;
+use trilith_cluster::records::{Kind, Record};
+use trilith_types::names::{BadValue, VmId, VmName};
+use trilith_types::vms::{Disk, Power, Spec};
 use utoipa::ToSchema;
 
 pub mod changes; // the transactions of an import

@@ -1,7 +1,7 @@
 //! PVC's tags and its other state of a VM, as labels.
 
-use trilith_core::types::names::{BadValue, VmName};
-use trilith_core::types::vms::Spec;
+use trilith_types::names::{BadValue, VmName};
+use trilith_types::vms::Spec;
 
 use crate::names;
 

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use trilith_core::types::names::{BadValue, VmName, VolumeId, VolumeName};
-use trilith_core::types::networks::{Kind, Network};
-use trilith_core::types::pvc::{LAST_VNI, Pvc};
-use trilith_core::types::vms::UPSTREAM;
-use trilith_core::types::vms::volumes::POOL;
+use trilith_types::names::{BadValue, VmName, VolumeId, VolumeName};
+use trilith_types::networks::{Kind, Network};
+use trilith_types::pvc::{LAST_VNI, Pvc};
+use trilith_types::vms::UPSTREAM;
+use trilith_types::vms::volumes::POOL;
 
 /// The usual name of PVC's pool for VMs.
 const USUAL_POOL: &str = "vms";

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use trilith_core::cluster::records::{Key, Kind, Record, Refusal, Table, Transaction, Versioned};
-use trilith_core::cluster::vms::changes::Cluster;
-use trilith_core::types::names::{ImageName, TemplateName, VolumeId};
-use trilith_core::types::vms::{Disk, Spec};
+use trilith_cluster::records::{Key, Kind, Record, Refusal, Table, Transaction, Versioned};
+use trilith_cluster::vms::changes::Cluster;
+use trilith_types::names::{ImageName, TemplateName, VolumeId};
+use trilith_types::vms::{Disk, Spec};
 use utoipa::ToSchema;
 
 /// The path of the objects in the API.

@@ -1,9 +1,9 @@
 //! A VM as a PVC cluster sends it to another one, and saves it with a backup.
 
 use serde::Deserialize;
-use trilith_core::types::names::{BadValue, VmName};
-use trilith_core::types::vms::Disk;
-use trilith_core::types::vms::volumes::POOL;
+use trilith_types::names::{BadValue, VmName};
+use trilith_types::vms::Disk;
+use trilith_types::vms::volumes::POOL;
 
 use crate::domain::Domain;
 use crate::imports::Round;

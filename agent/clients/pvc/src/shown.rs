@@ -2,11 +2,11 @@
 
 use std::fmt::Write as _;
 
-use trilith_core::cluster::vms::api::{ViewState, VmView};
-use trilith_core::node::vms::definition::{escaped, macs};
-use trilith_core::types::architecture::Architecture;
-use trilith_core::types::names::{VmId, VmName};
-use trilith_core::types::vms::{Firmware, Spec, UPSTREAM};
+use trilith_cluster::vms::api::{ViewState, VmView};
+use trilith_node::vms::definition::{escaped, macs};
+use trilith_types::architecture::Architecture;
+use trilith_types::names::{VmId, VmName};
+use trilith_types::vms::{Firmware, Spec, UPSTREAM};
 
 use crate::domain::{Card, Devices, Domain};
 use crate::labels;

@@ -1,7 +1,7 @@
 //! The stored form of the records of this crate.
 
 use serde::de::DeserializeOwned;
-use trilith_core::cluster::records::{Action, Entry, Record, Snapshot, Table, Transaction};
+use trilith_cluster::records::{Action, Entry, Record, Snapshot, Table, Transaction};
 
 use crate::imports::{Import, Round};
 use crate::objects::Object;

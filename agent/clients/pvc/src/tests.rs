@@ -1,6 +1,6 @@
 use serde_json::{from_value, json};
-use trilith_core::types::networks::Network;
-use trilith_core::types::vms::{Nic, Spec};
+use trilith_types::networks::Network;
+use trilith_types::vms::{Nic, Spec};
 
 use crate::backup::Backup;
 use crate::domain::Domain;

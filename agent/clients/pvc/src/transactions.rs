@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use serde::de::DeserializeOwned;
 use serde_json::{from_value, json};
-use trilith_core::cluster::records::{Key, Record, Snapshot, Table, Transaction, Versioned};
-use trilith_core::cluster::vms::changes::Cluster;
-use trilith_core::cluster::vms::{NodeVms, format};
-use trilith_core::node::render::api::settings::Settings;
-use trilith_core::types::names::{NodeId, NodeName};
-use trilith_core::types::vms::Power;
+use trilith_cluster::records::{Key, Record, Snapshot, Table, Transaction, Versioned, format};
+use trilith_cluster::vms::NodeVms;
+use trilith_cluster::vms::changes::Cluster;
+use trilith_node::render::api::settings::Settings;
+use trilith_types::names::{NodeId, NodeName};
+use trilith_types::vms::Power;
 
 use crate::imports::changes::{advance, begin, filled, finish};
 use crate::imports::{Import, Progress, Round};

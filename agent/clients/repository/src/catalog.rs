@@ -7,9 +7,9 @@ use std::ops::RangeInclusive;
 
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
-use trilith_core::cluster::backups::BackupId;
-use trilith_core::cluster::vms::snapshots::freezes::Freeze;
-use trilith_core::types::names::BackupName;
+use trilith_cluster::backups::BackupId;
+use trilith_protocol::volumes::snapshots::Freeze;
+use trilith_types::names::BackupName;
 
 use crate::format::{Kind, Seal};
 use crate::{Repository, intact, parallel};

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
-use trilith_core::cluster::backups::BackupId;
+use trilith_cluster::backups::BackupId;
 
 use crate::format::{Kind, Part};
 use crate::{Fault, Repository, intact, parallel};

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
-use trilith_core::cluster::backups::{BackupId, Header};
+use trilith_cluster::backups::{BackupId, Header};
 
 /// The bytes that have one hash: an object of Ceph. The last block of a part is filled with zeros.
 pub const BLOCK: usize = 4 << 20;

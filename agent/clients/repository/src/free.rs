@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use anyhow::{Context as _, Result};
-use trilith_core::cluster::backups::BackupId;
+use trilith_cluster::backups::BackupId;
 
 use crate::catalog::{self, Kept};
 use crate::format::{self, File, Kind, Link, PAGE, Part, Seal, fingerprint};

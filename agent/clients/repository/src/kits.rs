@@ -1,9 +1,9 @@
 //! The recovery kits on a target. They are sealed already, and are read without the key of the backups, which is inside them.
 
 use anyhow::{Context as _, Result};
-use trilith_core::cluster::backups::FILES;
-use trilith_core::config::bundle::Edition;
-use trilith_core::config::recovery::Kit;
+use trilith_cluster::backups::FILES;
+use trilith_config::edition::Edition;
+use trilith_config::recovery::Kit;
 
 use crate::{Repository, Store};
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result};
-use trilith_core::cluster::backups::{Backup, BackupId, FILES, STATE};
-use trilith_core::types::names::VmId;
+use trilith_cluster::backups::{Backup, BackupId, FILES, STATE};
+use trilith_types::names::VmId;
 
 use crate::catalog::Entry;
 use crate::format::Kind;

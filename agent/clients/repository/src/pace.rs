@@ -6,7 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
-use trilith_core::cluster::backups::orders::Progress;
+use trilith_cluster::backups::orders::Progress;
 
 /// The number of blocks under way. An interruption loses no more work than these.
 pub const THREADS: usize = 8;

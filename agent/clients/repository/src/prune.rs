@@ -6,9 +6,9 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
-use trilith_core::cluster::backups::BackupId;
-use trilith_core::types::backups::Keep;
-use trilith_core::types::names::BackupName;
+use trilith_cluster::backups::BackupId;
+use trilith_types::backups::Keep;
+use trilith_types::names::BackupName;
 
 use crate::format::{Kind, Part, Seal};
 use crate::free::Remains;

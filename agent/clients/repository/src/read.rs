@@ -5,7 +5,7 @@ use std::io;
 use std::ops::Range;
 
 use anyhow::{Context as _, Result, ensure};
-use trilith_core::cluster::backups::BackupId;
+use trilith_cluster::backups::BackupId;
 
 use crate::format::{self, BLOCK, Index, Kind, Link, PAGE, Part, Patched, Seal};
 use crate::{Fault, Repository, intact, parallel};

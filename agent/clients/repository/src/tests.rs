@@ -1,12 +1,13 @@
 use std::collections::BTreeMap;
 use std::fs;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use fastrand::Rng;
-use trilith_core::cluster::backups::Header;
-use trilith_core::cluster::vms::snapshots::freezes::Freeze;
-use trilith_core::types::backups::Keep;
+use trilith_cluster::backups::Header;
+use trilith_protocol::volumes::snapshots::Freeze;
+use trilith_types::backups::Keep;
 
 use self::site::{Disk, Site};
 use super::*;

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
-use trilith_core::cluster::backups::{Backup, BackupId};
+use trilith_cluster::backups::{Backup, BackupId};
 
 use crate::damage::Damage;
 use crate::format::{self, Index, Kind, Link, PAGE, Part, Seal};

@@ -10,8 +10,8 @@ use std::io::{self, Read};
 use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Result, ensure};
-use trilith_core::cluster::backups::{BackupId, Header};
-use trilith_core::cluster::vms::snapshots::freezes::Freeze;
+use trilith_cluster::backups::{BackupId, Header};
+use trilith_protocol::volumes::snapshots::Freeze;
 
 use self::parent::Parent;
 use self::tries::Tries;

@@ -1,5 +1,5 @@
 //! `trilith-tpm FOLDER`: runs before the agent on a machine that has a TPM and no bundle yet. It writes the TPM's
-//! endorsement key to the folder of the boot ([`trilith_core::lifecycle::boot::FOLDER`]), and opens the bundles of the
+//! endorsement key to the folder of the boot ([`trilith_lifecycle::boot::FOLDER`]), and opens the bundles of the
 //! medium there that are sealed to this TPM. Its working folder is for temporary files that only this TPM can read.
 
 mod open; // opens sealed bundles
@@ -9,8 +9,8 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::{Context as _, Result};
-use trilith_core::config::sealed_bundle;
-use trilith_core::lifecycle::boot;
+use trilith_config::sealed_bundle;
+use trilith_lifecycle::boot;
 
 use tpm::Tpm;
 

@@ -10,7 +10,7 @@ use age::x25519::Identity;
 use anyhow::{Context as _, Result, anyhow};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use trilith_core::config::sealed_bundle::{self, Sealed};
+use trilith_config::sealed_bundle::{self, Sealed};
 
 use crate::tpm::Tpm;
 

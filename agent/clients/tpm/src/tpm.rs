@@ -7,8 +7,8 @@ use std::process::{Command, Stdio};
 use anyhow::{Context as _, Result, bail, ensure};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use trilith_core::config::sealed_bundle::Sealed;
-use trilith_core::types::names::EndorsementKey;
+use trilith_config::sealed_bundle::Sealed;
+use trilith_types::names::EndorsementKey;
 
 /// File for the handle of the TPM's endorsement key.
 const KEY: &str = "endorsement.ctx";

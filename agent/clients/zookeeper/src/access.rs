@@ -3,7 +3,7 @@
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use trilith_core::node::render::records::{Accounts, WRITER};
+use trilith_node::render::records::{Accounts, WRITER};
 use zookeeper_client::{Acl, AuthId, Error, Permission};
 
 use crate::Session;

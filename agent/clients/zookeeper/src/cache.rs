@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use tracing::warn;
-use trilith_core::cluster::records::{Key, Location, Snapshot, TREE, Versioned};
+use trilith_cluster::records::{Key, Location, Snapshot, TREE, Versioned};
 
 use crate::entry::Entry;
 use crate::follower::Follower;

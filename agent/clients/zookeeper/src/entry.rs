@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use serde::de::DeserializeOwned;
 use tracing::warn;
-use trilith_core::cluster::records::{self, Versioned};
+use trilith_cluster::records::{self, Versioned};
 use zookeeper_client::{Error, MultiReadResult, Stat};
 
 use crate::{Part, Session, StoreError};

@@ -11,8 +11,8 @@ use std::time::Duration;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
-use trilith_core::cluster::records::part::SMALL;
-use trilith_core::cluster::records::{Action, Operation, Transaction, Unreadable};
+use trilith_cluster::records::part::SMALL;
+use trilith_cluster::records::{Action, Operation, Transaction, Unreadable};
 use zookeeper_client::{
     Acl, Client, Error, MultiWriteError, Stat, TlsCa, TlsCerts, TlsIdentity, TlsOptions,
 };
@@ -29,7 +29,7 @@ pub use access::{Access, acl};
 pub use cache::Cache;
 pub use requests::{ANY, Ensemble, Event, Events, Part, Reply, Session, is_connection_lost};
 pub use root::RootAccounts;
-pub use trilith_core::cluster::records::Versioned;
+pub use trilith_cluster::records::Versioned;
 
 /// The time limit for opening a session.
 const CONNECT: Duration = Duration::from_secs(30);

@@ -23,8 +23,8 @@ use serde::{Deserialize, Serialize};
 use tokio::net::UnixListener;
 use tokio::sync::watch;
 use tokio::time::timeout;
-use trilith_core::node::render::monitor::METRICS;
-use trilith_core::types::status::NodeStatus;
+use trilith_node::render::monitor::METRICS;
+use trilith_types::status::NodeStatus;
 
 pub(crate) mod client; // the client, for `trilithd status`
 mod metrics; // the status as Prometheus text

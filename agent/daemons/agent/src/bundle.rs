@@ -5,19 +5,20 @@ mod search; // searches all sources for the newest bundle
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use trilith_core::cluster::apply::Configuration;
-use trilith_core::config::bundle::{Bundle, BundleError, Edition};
-use trilith_core::config::cluster_file;
-use trilith_core::config::enrollment::Enrollment;
-use trilith_core::config::secrets::Secret;
-use trilith_core::config::secrets::redact::Redactor;
-use trilith_core::node::ceph::{self, keys, osds, pools};
-use trilith_core::node::peers::Members;
-use trilith_core::node::reach::{self, Target};
-use trilith_core::node::render::Size;
-use trilith_core::node::{desired, frr, libvirt, network, patroni, services, zookeeper};
-use trilith_core::types::problem::Problem;
-use trilith_core::types::status::NodeIdentity;
+use trilith_cluster::apply::Configuration;
+use trilith_config::bundle::{Bundle, BundleError};
+use trilith_config::cluster_file;
+use trilith_config::edition::Edition;
+use trilith_config::enrollment::Enrollment;
+use trilith_config::secrets::Secret;
+use trilith_config::secrets::redact::Redactor;
+use trilith_node::ceph::{self, keys, osds, pools};
+use trilith_node::peers::Members;
+use trilith_node::reach::{self, Target};
+use trilith_node::render::Size;
+use trilith_node::{desired, frr, libvirt, network, patroni, services, zookeeper};
+use trilith_types::problem::Problem;
+use trilith_types::status::NodeIdentity;
 
 use crate::error::chain;
 use crate::peers::Membership;
@@ -85,8 +86,8 @@ pub(crate) struct Assignment {
     pub(crate) patroni: patroni::Desired,
     pub(crate) frr: frr::Desired,
     pub(crate) libvirt: libvirt::Desired,
-    pub(crate) vms: trilith_core::node::vms::orders::Desired,
-    pub(crate) var: trilith_core::node::var_space::Desired,
+    pub(crate) vms: trilith_node::vms::orders::Desired,
+    pub(crate) var: trilith_node::var_space::Desired,
 }
 
 fn bad(object: &str, reason: String) -> Reading {

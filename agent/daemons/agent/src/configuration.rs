@@ -12,11 +12,12 @@ use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Json, Router};
 use tokio::sync::{mpsc, oneshot, watch};
-use trilith_core::cluster::apply::pending::PATH as PENDING;
-use trilith_core::cluster::apply::{Configuration, KEEP, Keep, Offer, OfferQuery, PATH, survival};
-use trilith_core::config::operators::Right;
-use trilith_core::config::pending_bundle::PendingBundle;
-use trilith_core::types::names::NodeName;
+use trilith_cluster::apply::pending::PATH as PENDING;
+use trilith_cluster::apply::{Configuration, survival};
+use trilith_config::operators::Right;
+use trilith_config::pending_bundle::PendingBundle;
+use trilith_protocol::configuration::{KEEP, Keep, Offer, OfferQuery, PATH};
+use trilith_types::names::NodeName;
 
 use crate::error::chain;
 use crate::peers::{Client, Dialer};

@@ -4,7 +4,7 @@
 //! - `GET /v1/status`, `/v1/net`, `/v1/disks`, `/v1/raid`: JSON.
 //! - `/v1/status/news`: the status as a line of JSON, and a new line after each change.
 //! - `/v1/logs?unit=U&lines=N&priority=P&boot=B&follow=true`: a line of JSON for each message
-//!   ([`trilith_core::node::diagnosis::journal::Line`]); endless with `follow`. With `since` or `pattern`, the newest comes first.
+//!   ([`trilith_node::diagnosis::journal::Line`]); endless with `follow`. With `since` or `pattern`, the newest comes first.
 //! - `/v1/description`: the package list and the SBOM of the running release, as JSON.
 //! - `/v1/parts`: the names of the parts, as JSON; `/v1/parts/NAME`: one part, as text.
 //!
@@ -25,15 +25,15 @@ use futures_util::stream;
 use serde::Deserialize;
 use tokio::sync::watch;
 use tokio::time::sleep;
-use trilith_core::config::secrets::redact::Redactor;
-use trilith_core::lifecycle::release::description::{self, Description};
-use trilith_core::node::diagnosis::PARTS;
-use trilith_core::node::diagnosis::disks::Disk;
-use trilith_core::node::diagnosis::hardware::raid;
-use trilith_core::node::diagnosis::journal::{FIELDS, Line, MOST};
-use trilith_core::node::diagnosis::net::Net;
-use trilith_core::node::network::{Desired, Network};
-use trilith_core::types::status::NodeStatus;
+use trilith_config::secrets::redact::Redactor;
+use trilith_lifecycle::release::description::{self, Description};
+use trilith_node::diagnosis::PARTS;
+use trilith_node::diagnosis::disks::Disk;
+use trilith_node::diagnosis::hardware::raid;
+use trilith_node::diagnosis::journal::{FIELDS, Line, MOST};
+use trilith_node::diagnosis::net::Net;
+use trilith_node::network::{Desired, Network};
+use trilith_types::status::NodeStatus;
 
 use crate::error::chain;
 use crate::peers::Client;

@@ -1,5 +1,5 @@
 //! Lets `trilith discover` find this server, if it was booted from a medium for that and has no
-//! node bundle yet, or one whose installation is not complete. [`trilith_core::cluster::discover`] explains the protocol.
+//! node bundle yet, or one whose installation is not complete. [`trilith_protocol::discover`] explains the protocol.
 
 use std::io;
 use std::net::{Ipv6Addr, SocketAddr};
@@ -9,9 +9,9 @@ use tokio::net::UdpSocket;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tracing::{info, warn};
-use trilith_core::cluster::discover::{ANSWER, PORT, QUESTION, set_up};
-use trilith_core::lifecycle::install::progress::accepts_bundle;
-use trilith_core::node::network::{Desired, Network};
+use trilith_lifecycle::install::progress::accepts_bundle;
+use trilith_node::network::{Desired, Network};
+use trilith_protocol::discover::{ANSWER, PORT, QUESTION, set_up};
 
 use crate::error::chain;
 use crate::peers;

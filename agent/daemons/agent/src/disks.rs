@@ -3,8 +3,8 @@
 use axum::http::StatusCode;
 use axum::routing::{get, post};
 use axum::{Json, Router, middleware};
-use trilith_core::node::ceph::osds::command::{Answer, Command, PATH};
-use trilith_core::node::ceph::rebuild::{self, Order, Progress};
+use trilith_node::ceph::osds::command::{Answer, Command, PATH};
+use trilith_node::ceph::rebuild::{self, Order, Progress};
 
 use crate::configuration::only_admins;
 use crate::system::{ceph, osds};

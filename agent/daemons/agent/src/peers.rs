@@ -14,11 +14,11 @@ use rustls::ServerConfig;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tracing::warn;
-use trilith_core::config::secrets::{Identity, NodeSecrets};
-use trilith_core::node::peers::{Facts, Members};
-use trilith_core::node::quorum::{Others, PeerReport};
-use trilith_core::types::names::NodeId;
-use trilith_core::types::status::{NodeStatus, PeerStatus};
+use trilith_config::secrets::{Identity, NodeSecrets};
+use trilith_node::peers::{Facts, Members};
+use trilith_node::quorum::{Others, PeerReport};
+use trilith_types::names::NodeId;
+use trilith_types::status::{NodeStatus, PeerStatus};
 
 use crate::error::chain;
 use crate::report::{Report, unix_now};

@@ -11,9 +11,9 @@ use std::time::Duration;
 use crate::error::chain;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
-use trilith_core::types::problem::Problem;
-use trilith_core::types::status::{Details, Faults, State};
-use trilith_core::types::subject::{OnFailure, Plan, Subject};
+use trilith_types::problem::Problem;
+use trilith_types::status::{Details, Faults, State};
+use trilith_types::subject::{OnFailure, Plan, Subject};
 
 use crate::report::{After, SubjectReport};
 use crate::watchdog::Pulse;

@@ -10,13 +10,13 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use tracing::{debug, info, warn};
-use trilith_core::config::secrets::redact::Redactor;
-use trilith_core::types::status::trial::TrialReport;
-use trilith_core::types::status::{
+use trilith_config::secrets::redact::Redactor;
+use trilith_types::status::trial::TrialReport;
+use trilith_types::status::{
     BundleStatus, Details, Faults, NodeIdentity, NodeStatus, PeerStatus, State, SubjectStatus,
     text, update,
 };
-use trilith_core::types::subject::{Plan, Subject};
+use trilith_types::subject::{Plan, Subject};
 
 use crate::{boot, wake};
 

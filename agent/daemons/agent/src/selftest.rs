@@ -5,9 +5,9 @@ use axum::http::StatusCode;
 use axum::routing::post;
 use axum::{Json, Router, middleware};
 use tokio::sync::watch;
-use trilith_core::cluster::selftest::probes::{self, HOST, Host, LINKS, Link, OSD, POWER, Writes};
-use trilith_core::config::cluster_file::load_bundled;
-use trilith_core::types::status::NodeStatus;
+use trilith_cluster::selftest::probes::{self, HOST, Host, LINKS, Link, OSD, POWER, Writes};
+use trilith_config::cluster_file::load_bundled;
+use trilith_types::status::NodeStatus;
 
 use crate::configuration::{Access, only_admins};
 use crate::controller;

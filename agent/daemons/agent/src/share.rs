@@ -17,10 +17,10 @@ use hyper::body::Incoming;
 use tokio::net::UnixStream;
 use tokio::sync::watch;
 use tokio::time::timeout;
-use trilith_core::lifecycle::update::peers::{Held, NODES, RELEASES, SOCKET, Shared};
-use trilith_core::node::peers::PORT;
-use trilith_core::types::names::{NodeId, RootHash};
-use trilith_core::types::status::{NodeStatus, update};
+use trilith_lifecycle::update::peers::{Held, NODES, RELEASES, SOCKET, Shared};
+use trilith_node::peers::PORT;
+use trilith_types::names::{NodeId, RootHash};
+use trilith_types::status::{NodeStatus, update};
 
 use crate::peers::{Dialer, http};
 

@@ -1,4 +1,4 @@
-//! The cluster as its own source of releases ([`trilith_core::lifecycle::update::source`]): takes files from operators, serves
+//! The cluster as its own source of releases ([`trilith_lifecycle::update::source`]): takes files from operators, serves
 //! them to nodes, and finds them on the coordinators for this node's updater. It also keeps the last check for Debian's fixes.
 
 use std::time::Duration;
@@ -15,11 +15,11 @@ use futures_util::stream::{self, FuturesUnordered, StreamExt as _};
 use tokio::io::{AsyncReadExt as _, AsyncSeekExt as _, SeekFrom};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
-use trilith_core::lifecycle::update::fixes::{self, Fixes};
-use trilith_core::lifecycle::update::peers::Run;
-use trilith_core::lifecycle::update::source::{Listing, Missing, PATH, SENT};
-use trilith_core::node::peers::PORT;
-use trilith_core::types::names::{NodeId, Sha256};
+use trilith_lifecycle::update::fixes::{self, Fixes};
+use trilith_lifecycle::update::peers::Run;
+use trilith_lifecycle::update::source::{Listing, Missing, PATH, SENT};
+use trilith_node::peers::PORT;
+use trilith_types::names::{NodeId, Sha256};
 
 use crate::configuration::only_admins;
 use crate::error::chain;

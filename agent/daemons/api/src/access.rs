@@ -1,5 +1,5 @@
 //! Identifies clients by their certificates and tokens, lets each use the routes for its role
-//! ([`trilith_core::cluster::access::routes`]), and logs all changes.
+//! ([`trilith_cluster::access::routes`]), and logs all changes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,17 +11,17 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use tracing::info;
-use trilith_core::cluster::access::changes::is_revoked;
-use trilith_core::cluster::access::origins::{self, LAPSED, Origin};
-use trilith_core::cluster::access::sign_ins::{self, Holder, SignIn};
-use trilith_core::cluster::access::tokens::{self, Token};
-use trilith_core::cluster::access::{Role, routes, tickets};
-use trilith_core::cluster::history::Entry;
-use trilith_core::cluster::records::{Transaction, Versioned};
-use trilith_core::cluster::vms::Vm;
-use trilith_core::config::operators::{Operator, person};
-use trilith_core::types::names::VmId;
+use trilith_cluster::access::changes::is_revoked;
+use trilith_cluster::access::origins::{self, LAPSED, Origin};
+use trilith_cluster::access::sign_ins::{self, Holder, SignIn};
+use trilith_cluster::access::tokens::{self, Token};
+use trilith_cluster::access::{Role, routes, tickets};
+use trilith_cluster::history::Entry;
+use trilith_cluster::records::{Transaction, Versioned};
+use trilith_cluster::vms::Vm;
+use trilith_config::operators::{Operator, person};
 use trilith_host::task::spawn;
+use trilith_types::names::VmId;
 
 use crate::api::{Api, Shared, now};
 use crate::door::Client;

@@ -1,4 +1,4 @@
-//! Runs the jobs of backups on coordinators ([`trilith_core::cluster::backups::jobs`]). They are here and not in the
+//! Runs the jobs of backups on coordinators ([`trilith_cluster::backups::jobs`]). They are here and not in the
 //! controller, because a job must run on the node that has its disk, and a restore ends like a request for a new VM.
 
 use std::sync::Arc;
@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use tracing::warn;
-use trilith_core::cluster::backups::changes::{alive, runnable, schedule, stranded};
-use trilith_core::cluster::backups::jobs::{self, AUTOMATIC, Job, Queue};
-use trilith_core::cluster::backups::orders::Order;
-use trilith_core::cluster::backups::snapshots::DIGITS;
-use trilith_core::types::names::BackupName;
+use trilith_cluster::backups::changes::{alive, runnable, schedule, stranded};
+use trilith_cluster::backups::jobs::{self, AUTOMATIC, Job, Queue};
+use trilith_cluster::backups::orders::Order;
 use trilith_host::task::spawn;
+use trilith_protocol::volumes::snapshots::DIGITS;
+use trilith_types::names::BackupName;
 
 use crate::api::{Shared, now};
 use crate::claims::Claims;

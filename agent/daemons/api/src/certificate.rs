@@ -1,13 +1,13 @@
-//! Orders and renews the certificate for `api.name` on the primary ([`trilith_core::cluster::certificate`]).
+//! Orders and renews the certificate for `api.name` on the primary ([`trilith_cluster::certificate`]).
 
 use std::time::Duration;
 
 use tokio::time::sleep;
 use tracing::{info, warn};
-use trilith_core::cluster::certificate::{self, Attempt, Outcome, Renewal, Wanted};
-use trilith_core::cluster::overview::differences::Difference;
-use trilith_core::cluster::records::Key;
-use trilith_core::cluster::vms::changes::availability;
+use trilith_cluster::certificate::{self, Attempt, Outcome, Renewal, Wanted};
+use trilith_cluster::problems::Difference;
+use trilith_cluster::records::Key;
+use trilith_cluster::vms::changes::availability;
 use trilith_host::Boxed;
 
 use crate::api::{Api, Shared, now};

@@ -17,9 +17,9 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::server::TlsStream;
 use tracing::{info, warn};
-use trilith_core::cluster::access::quotas::CONNECTIONS;
-use trilith_core::config::operators::{Operator, who};
-use trilith_core::config::secrets::certificate::Certificate;
+use trilith_cluster::access::quotas::CONNECTIONS;
+use trilith_config::operators::{Operator, who};
+use trilith_config::secrets::certificate::Certificate;
 use trilith_http::listen::{AGAIN, BUSY_HANDSHAKE, HANDSHAKES, Handshakes, IDLE, bind};
 
 use crate::access::Identity;

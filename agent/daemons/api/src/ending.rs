@@ -6,8 +6,8 @@ use axum::http::request::Parts;
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
 use serde::Deserialize;
-use trilith_core::cluster::access::endings::{Dependent, DependentList, Ended, Ending, Fate};
-use trilith_core::cluster::records::{Refusal, Snapshot};
+use trilith_cluster::access::endings::{Dependent, DependentList, Ended, Ending, Fate};
+use trilith_cluster::records::{Refusal, Snapshot};
 use utoipa::IntoParams;
 
 use crate::access::Outcome;

@@ -4,9 +4,9 @@ use axum::Json;
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_TYPE, LOCATION};
 use axum::response::{IntoResponse, Response};
-use trilith_core::cluster::records::Refusal;
-use trilith_core::cluster::vms::api::{Fault, PROBLEM, Problem};
-use trilith_core::types::names::BadValue;
+use trilith_cluster::records::Refusal;
+use trilith_cluster::vms::api::{Fault, PROBLEM, Problem};
+use trilith_types::names::BadValue;
 
 use crate::access::Outcome;
 use crate::records::ChangeError;

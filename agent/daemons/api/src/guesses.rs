@@ -14,10 +14,10 @@ use axum::http::StatusCode;
 use tokio::sync::{OwnedMutexGuard, Semaphore};
 use tokio::time::{Instant, sleep_until};
 use tracing::warn;
-use trilith_core::cluster::access::people::{PasswordHash, User, codes};
-use trilith_core::config::secrets::Secret;
-use trilith_core::types::names::hex;
+use trilith_cluster::access::people::{PasswordHash, User, codes};
+use trilith_config::secrets::Secret;
 use trilith_host::task::blocking;
+use trilith_types::names::hex;
 
 use crate::api::random;
 use crate::failure::Failure;

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use trilith_core::node::services::owned::api::SECRETS;
+use trilith_node::services::owned::api::SECRETS;
 
 /// The exit status without settings (sysexits.h: a configuration error).
 const NO_SETTINGS: u8 = 78;

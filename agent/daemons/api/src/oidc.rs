@@ -12,8 +12,8 @@ use reqwest::redirect::Policy;
 use reqwest::{Certificate, Client};
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::{Instant, timeout_at};
-use trilith_core::config::cluster_file::api::Oidc;
-use trilith_core::node::render::api::settings::Settings;
+use trilith_config::cluster_file::api::Oidc;
+use trilith_node::render::api::settings::Settings;
 
 pub(crate) use self::provider::Provider;
 use crate::call::Call;

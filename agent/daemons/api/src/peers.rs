@@ -1,4 +1,4 @@
-//! Connections with peer clusters ([`trilith_core::cluster::replicas::protocol`]). One coordinator works for each peer.
+//! Connections with peer clusters ([`trilith_cluster::replicas::protocol`]). One coordinator works for each peer.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::task::AbortHandle;
-use trilith_core::cluster::backups::jobs::AUTOMATIC;
-use trilith_core::cluster::replicas::changes::peers::is_own;
-use trilith_core::cluster::replicas::peers::Peer;
-use trilith_core::types::names::ClusterName;
+use trilith_cluster::backups::jobs::AUTOMATIC;
+use trilith_cluster::replicas::changes::peers::is_own;
+use trilith_cluster::replicas::peers::Peer;
 use trilith_host::task::JoinSet;
+use trilith_types::names::ClusterName;
 
 use crate::api::{Api, Shared, now};
 use crate::records::{Records, Writer};

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use serde_json::Value;
 use tokio::time::sleep;
-use trilith_core::cluster::records::Refusal;
-use trilith_core::cluster::vms::pools::{COPIES, PoolList, QUESTION, count_all_copies};
-use trilith_core::cluster::vms::space::Rooms;
-use trilith_core::node::ceph::space::{Space, Writer, questions};
+use trilith_cluster::records::Refusal;
+use trilith_cluster::vms::pools::{COPIES, PoolList, QUESTION, count_all_copies};
+use trilith_cluster::vms::space::Rooms;
+use trilith_node::ceph::space::{Space, Writer, questions};
 
 use crate::programs::{self, ProgramError};
 use crate::records::Records;

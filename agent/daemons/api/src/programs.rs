@@ -11,12 +11,14 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
-use trilith_core::cluster::vms::storage::{Command, GroupCommand, PROGRAM};
-use trilith_core::node::ceph::pools::answer::Reply;
-use trilith_core::types::vms::volumes;
+use trilith_cluster::vms::storage::PROGRAM;
 use trilith_host::program::{Child, Program, Reader, Writer};
 use trilith_host::task::spawn;
 use trilith_host::{Boxed, fs};
+use trilith_node::ceph::pools::answer::Reply;
+use trilith_protocol::volumes::Command;
+use trilith_protocol::volumes::groups::GroupCommand;
+use trilith_types::vms::volumes;
 
 use crate::permits::Permits;
 

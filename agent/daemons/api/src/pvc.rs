@@ -12,7 +12,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json, Router};
 use serde_json::{Value, json};
-pub(crate) use trilith_core::types::pvc::PORT;
+pub(crate) use trilith_types::pvc::PORT;
 
 use crate::access;
 use crate::api::Shared;

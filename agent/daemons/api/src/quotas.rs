@@ -1,4 +1,4 @@
-//! Applies the limits of [`trilith_core::cluster::access::quotas`].
+//! Applies the limits of [`trilith_cluster::access::quotas`].
 
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -7,8 +7,8 @@ use axum::http::StatusCode;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 use tracing::info;
-use trilith_core::cluster::access::quotas::{Connections, Logged, PERIOD};
-use trilith_core::cluster::history::Entry;
+use trilith_cluster::access::quotas::{Connections, Logged, PERIOD};
+use trilith_cluster::history::Entry;
 use trilith_host::task::spawn;
 
 use crate::api::Shared;

@@ -1,18 +1,18 @@
-//! Carries out the steps of replicas ([`trilith_core::cluster::replicas::steps`]).
+//! Carries out the steps of replicas ([`trilith_cluster::replicas::steps`]).
 
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 
 use tokio::time::sleep;
 use tracing::warn;
-use trilith_core::cluster::records::{Refusal, Snapshot, Transaction};
-use trilith_core::cluster::replicas::Replica;
-use trilith_core::cluster::replicas::changes::{Author, Edit, edited, find, peers};
-use trilith_core::cluster::replicas::protocol::{Answer, Question};
-use trilith_core::cluster::replicas::steps::{Step, next};
-use trilith_core::cluster::vms::changes::Cluster;
-use trilith_core::types::backoff::Backoff;
-use trilith_core::types::names::VmId;
+use trilith_cluster::records::{Refusal, Snapshot, Transaction};
+use trilith_cluster::replicas::Replica;
+use trilith_cluster::replicas::changes::{Author, Edit, edited, find, peers};
+use trilith_cluster::replicas::protocol::{Answer, Question};
+use trilith_cluster::replicas::steps::{Step, next};
+use trilith_cluster::vms::changes::Cluster;
+use trilith_types::backoff::Backoff;
+use trilith_types::names::VmId;
 
 use crate::api::{Api, now};
 use crate::backups::new_id;

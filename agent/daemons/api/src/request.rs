@@ -6,7 +6,7 @@ use axum::http::request::Parts;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use serde_path_to_error::{Segment, Track};
-use trilith_core::cluster::vms::api::Fault;
+use trilith_cluster::vms::api::Fault;
 
 use crate::failure::Failure;
 pub(crate) use patch::Patch;
@@ -123,7 +123,7 @@ fn escaped(key: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use trilith_core::cluster::vms::api::CreateVms;
+    use trilith_cluster::vms::api::CreateVms;
 
     use super::*;
 

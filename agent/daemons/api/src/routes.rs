@@ -1,5 +1,5 @@
 //! The routes, one module for each object, and the OpenAPI document that is made from them. Each route needs a row in
-//! [`trilith_core::cluster::access::routes`].
+//! [`trilith_cluster::access::routes`].
 
 use std::sync::{Arc, LazyLock};
 
@@ -7,8 +7,8 @@ use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::routing::get;
 use axum::{Router, middleware};
-use trilith_core::cluster::vms::api::Problem;
-use trilith_core::cluster::vms::api::events::Event;
+use trilith_cluster::vms::api::Problem;
+use trilith_cluster::vms::api::events::Event;
 use utoipa::OpenApi as _;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;

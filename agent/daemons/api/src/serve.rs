@@ -6,11 +6,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use axum::Router;
-use trilith_core::cluster::vms::api::PORT;
-use trilith_core::node::render::api::settings::{SETTINGS, Settings};
-use trilith_core::node::services::owned::api::SECRETS;
+use trilith_cluster::vms::api::PORT;
 use trilith_host::fs;
 use trilith_host::task::{JoinSet, spawn};
+use trilith_node::render::api::settings::{SETTINGS, Settings};
+use trilith_node::services::owned::api::SECRETS;
 
 use crate::api::{Api, Shared};
 use crate::door::Door;

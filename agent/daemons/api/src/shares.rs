@@ -5,14 +5,15 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use tracing::warn;
-use trilith_core::cluster::overview::Overview;
-use trilith_core::cluster::shares::changes::{is_settled, upgraded};
-use trilith_core::cluster::shares::{configuration, gateways, stored_secret};
-use trilith_core::cluster::vms::tasks::Goal;
-use trilith_core::cluster::vms::{Vm, Volumes};
-use trilith_core::config::secrets::Secret;
-use trilith_core::types::names::{TaskId, VmId};
-use trilith_core::types::vms::share::ShareSpec;
+use trilith_cluster::overview::Overview;
+use trilith_cluster::overview::progress::is_settled;
+use trilith_cluster::shares::changes::upgraded;
+use trilith_cluster::shares::{configuration, gateways, stored_secret};
+use trilith_cluster::vms::tasks::Goal;
+use trilith_cluster::vms::{Vm, Volumes};
+use trilith_config::secrets::Secret;
+use trilith_types::names::{TaskId, VmId};
+use trilith_types::vms::share::ShareSpec;
 
 use crate::api::Shared;
 use crate::failure::Failure;

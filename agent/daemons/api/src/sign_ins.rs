@@ -7,11 +7,11 @@ use axum::http::StatusCode;
 use axum::http::header::SET_COOKIE;
 use axum::response::{IntoResponse as _, Response};
 use tracing::info;
-use trilith_core::cluster::access::origins::{self, LAPSED};
-use trilith_core::cluster::access::people::api::{SignInView, SignedIn};
-use trilith_core::cluster::access::sign_ins::{self, Holder, LIFETIME, SignIn};
-use trilith_core::cluster::history::Entry;
-use trilith_core::cluster::records::Transaction;
+use trilith_cluster::access::origins::{self, LAPSED};
+use trilith_cluster::access::people::api::{SignInView, SignedIn};
+use trilith_cluster::access::sign_ins::{self, Holder, LIFETIME, SignIn};
+use trilith_cluster::history::Entry;
+use trilith_cluster::records::Transaction;
 
 use crate::access::refuse;
 use crate::api::{Shared, now, random};

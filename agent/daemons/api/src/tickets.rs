@@ -1,10 +1,10 @@
-//! The unused tickets of this node ([`trilith_core::cluster::access::tickets`]).
+//! The unused tickets of this node ([`trilith_cluster::access::tickets`]).
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::time::Instant;
-use trilith_core::cluster::access::tickets;
-use trilith_core::config::secrets::Secret;
+use trilith_cluster::access::tickets;
+use trilith_config::secrets::Secret;
 
 use crate::access::Identity;
 

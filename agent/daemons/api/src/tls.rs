@@ -25,10 +25,10 @@ use tokio::sync::watch;
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
 use tracing::warn;
-use trilith_core::cluster::certificate::{Renewal, Wanted};
-use trilith_core::config::secrets::Secret;
-use trilith_core::node::render::api::settings::{OPERATORS, Settings};
+use trilith_cluster::certificate::{Renewal, Wanted};
+use trilith_config::secrets::Secret;
 use trilith_host::fs;
+use trilith_node::render::api::settings::{OPERATORS, Settings};
 
 use crate::api::Shared;
 
@@ -201,7 +201,7 @@ pub(crate) fn server(folder: &Path) -> Result<Arc<ServerConfig>, TlsError> {
 #[cfg(test)]
 mod tests {
     use tokio_rustls::TlsConnector;
-    use trilith_core::cluster::certificate::Validity;
+    use trilith_cluster::certificate::Validity;
 
     use super::*;
 

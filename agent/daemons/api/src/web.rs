@@ -11,7 +11,7 @@ use axum::http::{HeaderValue, Method, StatusCode};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Router};
-use trilith_core::cluster::access::routes::least;
+use trilith_cluster::access::routes::least;
 use trilith_http::browser::is_foreign;
 
 use self::relay::Relay;

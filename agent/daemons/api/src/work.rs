@@ -1,7 +1,7 @@
 //! The errors of work that needs no request: transactions, backups and replication.
 
-use trilith_core::cluster::records::Refusal;
-use trilith_core::types::names::BackupName;
+use trilith_cluster::records::Refusal;
+use trilith_types::names::BackupName;
 
 use crate::records::ChangeError;
 

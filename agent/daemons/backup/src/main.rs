@@ -1,4 +1,4 @@
-//! `trilith-backup`: carries out orders of the API ([`trilith_core::cluster::backups::orders`]).
+//! `trilith-backup`: carries out orders of the API ([`trilith_cluster::backups::orders`]).
 //!
 //! It begins as root, to read the keys and to mount the target, and gives up these rights before it reads any backup.
 
@@ -15,10 +15,10 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::{Value, json};
-use trilith_core::cluster::backups::orders::{Order, Reply, Request};
-use trilith_core::cluster::backups::{Header, RECORDS, STATE};
-use trilith_core::types::names::BackupName;
+use trilith_cluster::backups::orders::{Order, Reply, Request};
+use trilith_cluster::backups::{Header, RECORDS, STATE};
 use trilith_repository::{Fault, Meter, Repository};
+use trilith_types::names::BackupName;
 
 use postgres::Dump;
 

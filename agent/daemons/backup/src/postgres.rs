@@ -5,7 +5,7 @@ use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context as _, Result};
-use trilith_core::node::render::patroni::{PROGRAMS, RUNTIME};
+use trilith_node::render::patroni::{PROGRAMS, RUNTIME};
 
 /// The name of the dump in a backup.
 pub(crate) const PART: &str = "postgres.sql";

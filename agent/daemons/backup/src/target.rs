@@ -8,11 +8,11 @@ use anyhow::{Context as _, Result};
 use nix::errno::Errno;
 use nix::mount::{MsFlags, mount};
 use nix::unistd::{User, setgid, setgroups, setuid};
-use trilith_core::node::render::backups::{Access, Settings};
-use trilith_core::node::services::owned::backups::SETTINGS;
-use trilith_core::types::backups::Location;
-use trilith_core::types::names::{BackupName, Certificates, NfsShare, UtcTime};
+use trilith_node::render::backups::{Access, Settings};
+use trilith_node::services::owned::backups::SETTINGS;
 use trilith_repository::{Bucket, Folder, Meter, Repository, S3, Store};
+use trilith_types::backups::Location;
+use trilith_types::names::{BackupName, Certificates, NfsShare, UtcTime};
 
 /// The mount point.
 const MOUNT: &str = "/mnt";

@@ -1,4 +1,4 @@
-//! Copies volumes from and to Ceph ([`trilith_core::cluster::backups::snapshots`]).
+//! Copies volumes from and to Ceph ([`trilith_cluster::backups::snapshots`]).
 
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
@@ -6,15 +6,15 @@ use std::sync::Mutex;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use trilith_ceph::pool::{Mode, ORDER, Pool, Volume};
-use trilith_core::cluster::backups::items::{DATA, Object};
-use trilith_core::cluster::backups::orders::{Destination, Lost, Prepared};
-use trilith_core::cluster::backups::restore::SEED;
-use trilith_core::cluster::backups::{BackupId, Header, snapshots};
-use trilith_core::cluster::vms::snapshots::Snapshot;
-use trilith_core::node::ceph::space::Writer;
-use trilith_core::types::names::{BackupName, VmId};
-use trilith_core::types::vms::volumes;
+use trilith_cluster::backups::items::{DATA, Object};
+use trilith_cluster::backups::orders::{Destination, Lost, Prepared};
+use trilith_cluster::backups::restore::SEED;
+use trilith_cluster::backups::{BackupId, Header, snapshots};
+use trilith_node::ceph::space::Writer;
+use trilith_protocol::volumes::snapshots::Snapshot;
 use trilith_repository::{BLOCK, Repository, Source, parallel};
+use trilith_types::names::{BackupName, VmId};
+use trilith_types::vms::volumes;
 
 use crate::Opened;
 
@@ -80,7 +80,8 @@ fn remove_bases(pool: &Pool, name: &str, matches: impl Fn(&str) -> bool) -> Resu
 
 /// Whether a snapshot is a base for this target, and not the one to keep.
 fn is_outdated(snapshot: &str, target: &BackupName, kept: &str) -> bool {
-    snapshots::target(snapshot) == Some(target.as_str()) && snapshot != kept
+    trilith_protocol::volumes::snapshots::target(snapshot) == Some(target.as_str())
+        && snapshot != kept
 }
 
 /// Fails unless a volume still has the snapshot with this name and ID. One that was deleted during a copy has given zeros, and

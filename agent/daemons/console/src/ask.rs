@@ -10,11 +10,11 @@ use hyper::header::HOST;
 use tokio::net::UnixStream;
 use tokio::sync::mpsc::Sender;
 use tokio::time::sleep;
-use trilith_core::node::diagnosis::disks::{self, Disk};
-use trilith_core::node::diagnosis::journal::Line;
-use trilith_core::node::diagnosis::net::Net;
-use trilith_core::node::render::monitor::OVERVIEW;
-use trilith_core::types::status::NodeStatus;
+use trilith_node::diagnosis::disks::{self, Disk};
+use trilith_node::diagnosis::journal::Line;
+use trilith_node::diagnosis::net::Net;
+use trilith_node::render::monitor::OVERVIEW;
+use trilith_types::status::NodeStatus;
 
 use crate::view::{Cluster, Page};
 

@@ -6,10 +6,10 @@ use ratatui::layout::{Constraint, Layout, Rect};
 use ratatui::style::{Color, Modifier, Style, Stylize as _};
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Paragraph, Wrap};
-use trilith_core::cluster::overview::Overview;
-use trilith_core::types::status::trial::TrialReport;
-use trilith_core::types::status::{NodeStatus, State, SubjectStatus};
-use trilith_core::types::utc;
+use trilith_cluster::overview::Overview;
+use trilith_types::status::trial::TrialReport;
+use trilith_types::status::{NodeStatus, State, SubjectStatus};
+use trilith_types::utc;
 
 use crate::keys::Action;
 

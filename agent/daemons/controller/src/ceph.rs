@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use serde_json::Value;
 use tokio::time::timeout;
-use trilith_core::cluster::rollout::health::Ceph;
-use trilith_core::cluster::rollout::majors::ceph::Versions;
-use trilith_core::cluster::rollout::monitors::{self, AnswerError};
-use trilith_core::node::ceph::pools::answer::Reply;
-use trilith_core::types::names::{NodeId, NodeName};
+use trilith_cluster::rollout::health::Ceph;
+use trilith_cluster::rollout::majors::ceph::Versions;
+use trilith_cluster::rollout::monitors::{self, AnswerError};
 use trilith_host::program::Program;
+use trilith_node::ceph::pools::answer::Reply;
+use trilith_types::names::{NodeId, NodeName};
 
 /// The program that runs monitor commands. Its source explains why librados has a process of its own.
 const PROGRAM: &str = "/usr/lib/trilith/trilith-rados";

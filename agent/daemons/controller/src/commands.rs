@@ -17,14 +17,14 @@ use serde::Deserialize;
 use tokio::net::UnixListener;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
-use trilith_core::cluster::rollout::command::{Command, Operator, OperatorCommand};
-use trilith_core::cluster::rollout::majors::{Majors, command as major};
-use trilith_core::cluster::rollout::{Request, View};
-use trilith_core::cluster::shutdown::Action;
-use trilith_core::node::render::rollout::settings::PATH;
-use trilith_core::types::problem::Problem;
+use trilith_cluster::rollout::command::{Command, Operator, OperatorCommand};
+use trilith_cluster::rollout::majors::{Majors, command as major};
+use trilith_cluster::rollout::{Request, View};
+use trilith_cluster::shutdown::Action;
 use trilith_host::net::Listener;
 use trilith_host::{clock, task};
+use trilith_node::render::rollout::settings::PATH;
+use trilith_types::problem::Problem;
 
 /// The pause after a connection could not be accepted.
 const AGAIN: Duration = Duration::from_secs(1);

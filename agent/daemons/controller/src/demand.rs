@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
-use trilith_core::node::render::rollout::settings::Settings;
 use trilith_host::fs;
+use trilith_node::render::rollout::settings::Settings;
 
 use crate::host::COUNTED;
 

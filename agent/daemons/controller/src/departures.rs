@@ -1,14 +1,14 @@
 //! Writes the request of the drain program. The rollout chooses the moves, and each begins only after the record of its VM
-//! names the new node ([`trilith_core::cluster::vms::targets`]).
+//! names the new node ([`trilith_cluster::vms::targets`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
-use trilith_core::cluster::drain::{Move, Request};
-use trilith_core::cluster::vms::Vm;
-use trilith_core::cluster::vms::targets::Permits;
-use trilith_core::types::names::{NodeId, NodeName, VmId};
+use trilith_cluster::vms::Vm;
+use trilith_cluster::vms::targets::Permits;
+use trilith_protocol::drain::{Move, Request};
+use trilith_types::names::{NodeId, NodeName, VmId};
 
 use crate::host::{self, HostError};
 

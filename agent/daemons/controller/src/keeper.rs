@@ -12,12 +12,12 @@ use std::time::Duration;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::Mutex;
-use trilith_core::cluster::rollout::majors::{Majors, Service};
-use trilith_core::cluster::rollout::node_report::NodeReport;
-use trilith_core::cluster::rollout::{Next, NodeUpgrade, Phase, Request, Step, blind, part};
-use trilith_core::node::render::rollout::settings::{ACCOUNT, Settings, TREE};
-use trilith_core::node::services::owned::rollout::SECRETS;
-use trilith_core::types::names::NodeId;
+use trilith_cluster::rollout::majors::{Majors, Service};
+use trilith_cluster::rollout::node_report::NodeReport;
+use trilith_cluster::rollout::{Next, NodeUpgrade, Phase, Request, Step, blind, part};
+use trilith_node::render::rollout::settings::{ACCOUNT, Settings, TREE};
+use trilith_node::services::owned::rollout::SECRETS;
+use trilith_types::names::NodeId;
 use trilith_zookeeper::{ANY, Access, Cache, Change, Options, Session, acl, data as bytes};
 use zookeeper_client::Error;
 

@@ -1,9 +1,9 @@
 //! `trilith-controller`: this node's part in what the nodes decide together.
 //!
 //! - A rollout upgrades the whole cluster. In each round, this program reports the state of this node, reads the reports
-//!   of the others, and takes the one step that [`trilith_core::cluster::rollout::next`] decides.
+//!   of the others, and takes the one step that [`trilith_cluster::rollout::next`] decides.
 //! - For VMs, it turns their records into orders for the agent, reports what the agent sees, and on one coordinator takes
-//!   the steps that [`trilith_core::cluster::vms::decision::next`] decides.
+//!   the steps that [`trilith_cluster::vms::decision::next`] decides.
 //!
 //! Its state is in ZooKeeper, so that a crash loses nothing. Other programs carry out what needs more rights: the
 //! updater writes slots and reboots, `trilith-drain` moves VMs, and the agent reports the state of the node.
@@ -12,9 +12,9 @@ use std::io;
 use std::path::Path;
 
 use tokio::sync::watch;
-use trilith_core::node::render::rollout::settings::{SETTINGS, Settings};
-use trilith_core::node::services::owned::rollout::SECRETS;
 use trilith_host::{fs, task};
+use trilith_node::render::rollout::settings::{SETTINGS, Settings};
+use trilith_node::services::owned::rollout::SECRETS;
 
 pub use tls::Endpoints;
 pub use vms::health::ApiPort;

@@ -1,7 +1,7 @@
 //! Carries out the steps of an upgrade of Ceph or Postgres to another major version.
 
-use trilith_core::cluster::rollout::majors::{Action, Step, ceph::require};
-use trilith_core::node::render::rollout::settings::Settings;
+use trilith_cluster::rollout::majors::{Action, Step, ceph::require};
+use trilith_node::render::rollout::settings::Settings;
 
 use crate::keeper::{Seen, Store, StoreError};
 use crate::patroni::{self, Election};

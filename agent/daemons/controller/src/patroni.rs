@@ -10,13 +10,13 @@ use axum::http::Request;
 use serde_json::json;
 use tokio::net::TcpStream;
 use tracing::info;
-use trilith_core::cluster::fencing::database::{LEADER, SYNC, obsolete};
-use trilith_core::cluster::rollout::majors::postgres::{IDENTIFIER, OUTDATED};
-use trilith_core::node::render::rollout::settings::{PATRONI, Settings};
-use trilith_core::node::services::owned::rollout::SECRETS;
-use trilith_core::types::names::NodeName;
+use trilith_cluster::fencing::database::{LEADER, SYNC, obsolete};
+use trilith_cluster::rollout::majors::postgres::{IDENTIFIER, OUTDATED};
 use trilith_host::net::Stream;
 use trilith_http::HttpError;
+use trilith_node::render::rollout::settings::{PATRONI, Settings};
+use trilith_node::services::owned::rollout::SECRETS;
+use trilith_types::names::NodeName;
 use trilith_zookeeper::{ANY, Change, Options, Store, StoreError};
 use zookeeper_client::Error;
 

@@ -5,13 +5,13 @@ use std::process::Output;
 use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
-pub(crate) use trilith_core::cluster::fencing::Device;
-use trilith_core::cluster::fencing::bmc::Servers;
-use trilith_core::config::cluster_file::BmcProtocol;
-use trilith_core::config::secrets::Secret;
-use trilith_core::node::render::rollout::settings::{BmcEntry, Login, NodeEntry};
-use trilith_core::types::names::{NodeId, SecretName};
+pub(crate) use trilith_cluster::fencing::Device;
+use trilith_cluster::fencing::bmc::Servers;
+use trilith_config::cluster_file::BmcProtocol;
+use trilith_config::secrets::Secret;
 use trilith_host::program::Program;
+use trilith_node::render::rollout::settings::{BmcEntry, Login, NodeEntry};
+use trilith_types::names::{NodeId, SecretName};
 
 use ipmi::Ipmi;
 use outlets::Outlets;

@@ -1,4 +1,4 @@
-//! Live migration by a coordinator ([`trilith_core::cluster::drain::relay`]): the requests of this node to coordinators, and
+//! Live migration by a coordinator ([`trilith_protocol::drain::relay`]): the requests of this node to coordinators, and
 //! the migrations that it carries out itself.
 
 use std::io;
@@ -15,13 +15,13 @@ use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tracing::info;
-use trilith_core::cluster::drain::relay::{FROM, Migration, Outcome, PATH, coordinators};
-use trilith_core::node::peers::PORT;
-use trilith_core::node::render::rollout::settings::Settings;
-use trilith_core::types::names::{NodeId, NodeName};
 use trilith_host::program::Program;
 use trilith_host::{Boxed, task};
 use trilith_http::HttpError;
+use trilith_node::peers::PORT;
+use trilith_node::render::rollout::settings::Settings;
+use trilith_protocol::drain::relay::{FROM, Migration, Outcome, PATH, coordinators};
+use trilith_types::names::{NodeId, NodeName};
 
 use crate::tls;
 

@@ -9,29 +9,29 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::info;
-use trilith_core::cluster::drain::{self, Move};
-use trilith_core::cluster::rollout::health::Ceph;
-use trilith_core::cluster::rollout::local::Local;
-use trilith_core::cluster::rollout::node_report::{AbandonedUpgrade, NodeReport};
-use trilith_core::cluster::rollout::{
+use trilith_cluster::rollout::health::Ceph;
+use trilith_cluster::rollout::local::{Local, permitted};
+use trilith_cluster::rollout::node_report::{AbandonedUpgrade, NodeReport};
+use trilith_cluster::rollout::{
     Health, Hours, Member, Next, NodeUpgrade, Silence, Step, Stranger, View, hours, majors,
     needs_ceph, needs_vms, next, part,
 };
-use trilith_core::cluster::vms::moves::{Requests, permitted};
-use trilith_core::cluster::vms::placement::rollout::Records;
-use trilith_core::node::render::rollout::settings::{SOCKET, Settings};
-use trilith_core::types::names::{NodeId, NodeName};
+use trilith_cluster::vms::moves::Requests;
+use trilith_cluster::vms::placement::rollout::Records;
 use trilith_host::net::Listener;
 use trilith_host::{clock, task};
+use trilith_node::render::rollout::settings::{SOCKET, Settings};
+use trilith_protocol::drain::{self, Move};
+use trilith_types::names::{NodeId, NodeName};
 use trilith_zookeeper::is_connection_lost;
 
-use crate::ceph::{CephError, Hosts};
+use crate::ceph::{self, CephError, Hosts};
 use crate::commands::{self, Order};
 use crate::departures::Departures;
-use crate::host::HostError;
+use crate::host::{self, HostError};
 use crate::keeper::{Seen, Store, StoreError};
-use crate::patroni::PatroniError;
-use crate::{ceph, demand, host, patroni, relay};
+use crate::patroni::{self, PatroniError};
+use crate::{demand, relay};
 
 pub(crate) mod news; // requests and records from the part for VMs
 mod operators; // answers to operators
@@ -57,7 +57,7 @@ pub(crate) enum RoundError {
     #[error(transparent)]
     Patroni(#[from] PatroniError),
     #[error("the agent's version: {0}")]
-    Version(#[from] trilith_core::types::names::BadValue),
+    Version(#[from] trilith_types::names::BadValue),
 }
 
 /// The state between two rounds. Other nodes do not need it, so a restart may lose it.

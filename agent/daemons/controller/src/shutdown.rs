@@ -1,4 +1,4 @@
-//! The routes for the shutdown of this node ([`trilith_core::cluster::shutdown`]): the command of an operator, and advice for
+//! The routes for the shutdown of this node ([`trilith_cluster::shutdown`]): the command of an operator, and advice for
 //! the program that ends the VMs.
 
 use std::fmt::Display;
@@ -12,9 +12,10 @@ use axum::{Json, Router};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::timeout;
 use tracing::info;
-use trilith_core::cluster::rollout::command::OperatorCommand;
-use trilith_core::cluster::shutdown::{ADVICE, Action, Advice, Answer, Command, PATH};
-use trilith_core::node::render::rollout::settings::Settings;
+use trilith_cluster::rollout::command::OperatorCommand;
+use trilith_cluster::shutdown::{Action, Command, PATH};
+use trilith_node::render::rollout::settings::Settings;
+use trilith_protocol::shutdown::{ADVICE, Advice, Answer};
 
 use crate::commands::Order;
 use crate::host;

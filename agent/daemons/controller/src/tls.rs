@@ -7,11 +7,11 @@ use std::path::Path;
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
-use trilith_core::node::services::owned::rollout::SECRETS;
-use trilith_core::types::names::Host;
 use trilith_host::Boxed;
 use trilith_host::net::Stream;
+use trilith_node::services::owned::rollout::SECRETS;
 use trilith_tls::Ends;
+use trilith_types::names::Host;
 
 /// The simulator's connections to services that need TLS or DNS on a real node.
 pub trait Endpoints: Send + Sync {

@@ -1,5 +1,5 @@
 //! The node's part in running VMs: it turns the records in ZooKeeper into orders for the agent, and reports what the
-//! agent sees. The coordinator with the lock also takes the steps that [`trilith_core::cluster::vms::decision`] decides
+//! agent sees. The coordinator with the lock also takes the steps that [`trilith_cluster::vms::decision`] decides
 //! for all VMs.
 //!
 //! This part has a session of its own, and waits for nothing that the rollout does: if one of them fails, the other
@@ -12,15 +12,15 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{info, warn};
-use trilith_core::cluster::records::{Snapshot, TREE};
-use trilith_core::cluster::upstream::Contact;
-use trilith_core::cluster::vms::moves::Requests;
-use trilith_core::cluster::vms::targets::Permits;
-use trilith_core::cluster::vms::{Vm, cpus};
-use trilith_core::node::render::records::Accounts;
-use trilith_core::node::render::rollout::settings::{ACCOUNT, Settings};
-use trilith_core::node::services::owned::rollout::SECRETS;
-use trilith_core::types::names::VmId;
+use trilith_cluster::records::{Snapshot, TREE};
+use trilith_cluster::upstream::Contact;
+use trilith_cluster::vms::moves::Requests;
+use trilith_cluster::vms::targets::Permits;
+use trilith_cluster::vms::{Vm, cpus};
+use trilith_node::render::records::Accounts;
+use trilith_node::render::rollout::settings::{ACCOUNT, Settings};
+use trilith_node::services::owned::rollout::SECRETS;
+use trilith_types::names::VmId;
 use trilith_zookeeper::{Options, Store, StoreError};
 
 use crate::departures::Departures;

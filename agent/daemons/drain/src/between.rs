@@ -13,11 +13,11 @@ use std::sync::mpsc::{self, Sender};
 use std::thread;
 
 use anyhow::{Result, bail};
-use trilith_core::node::services::owned::ceph::LOGIN;
-use trilith_core::node::services::owned::libvirt::SECRETS;
-use trilith_core::node::vms::login::Login;
-use trilith_core::node::vms::{definition, without_profile};
 use trilith_libvirt::{Listener, News, Session, job, turn_events};
+use trilith_node::services::owned::ceph::LOGIN;
+use trilith_node::services::owned::libvirt::SECRETS;
+use trilith_node::vms::login::Login;
+use trilith_node::vms::{definition, without_profile};
 use virt::connect::Connect;
 use virt::domain::{Domain, MigrateParameters};
 use virt::error::Error;

@@ -5,9 +5,9 @@ use std::time::Duration;
 use anyhow::Result;
 use hyper::Request;
 use tokio::net::UnixStream;
-use trilith_core::cluster::drain::Move;
-use trilith_core::cluster::drain::relay::{Migration, Outcome, PATH};
-use trilith_core::node::render::rollout::settings::SOCKET;
+use trilith_node::render::rollout::settings::SOCKET;
+use trilith_protocol::drain::Move;
+use trilith_protocol::drain::relay::{Migration, Outcome, PATH};
 
 /// Returns when the migration is over.
 pub(crate) fn migrate(it: &Move) -> Outcome {

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use trilith_core::node::vms::functions::plugged;
+use trilith_node::vms::functions::plugged;
 use virt::domain::Domain;
 use virt::error::Error;
 use virt::sys::VIR_DOMAIN_AFFECT_LIVE as LIVE;

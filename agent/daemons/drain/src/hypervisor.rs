@@ -1,17 +1,17 @@
 //! Live migration of VMs by libvirt.
 //!
-//! A controller runs the client of libvirt on both nodes ([`crate::between`], [`trilith_core::cluster::drain::relay`]), so a
+//! A controller runs the client of libvirt on both nodes ([`crate::between`], [`trilith_protocol::drain::relay`]), so a
 //! migration continues if this program ends.
 
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender};
 use std::thread;
 use std::time::Duration;
 
-use trilith_core::cluster::drain::relay::Outcome;
-use trilith_core::cluster::drain::{Move, Seen};
-use trilith_core::node::vms::definition;
 use trilith_libvirt::job::Job;
 use trilith_libvirt::{News, Session, abort_job, is_stranded, turn_events};
+use trilith_node::vms::definition;
+use trilith_protocol::drain::relay::Outcome;
+use trilith_protocol::drain::{Move, Seen};
 use virt::connect::Connect;
 use virt::domain::Domain;
 use virt::error::{Error, ErrorNumber};

@@ -27,8 +27,8 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, bail, ensure};
-use trilith_core::cluster::shutdown::{ENDING, MOVING};
-use trilith_core::node::vms::arrival::{KNOWN, LATE, PATIENCE, SWITCH, is_unknown, objection};
+use trilith_node::vms::arrival::{KNOWN, LATE, PATIENCE, SWITCH, is_unknown, objection};
+use trilith_protocol::shutdown::{ENDING, MOVING};
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();

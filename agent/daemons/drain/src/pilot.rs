@@ -3,10 +3,10 @@
 
 use std::time::Instant;
 
-use trilith_core::cluster::drain::convergence::{Convergence, Sample};
-use trilith_core::cluster::drain::{Move, ORDERS, Orders};
 use trilith_libvirt::abort_job;
 use trilith_libvirt::job::{self, Job};
+use trilith_protocol::drain::convergence::{Convergence, Sample};
+use trilith_protocol::drain::{Move, ORDERS, Orders};
 use virt::domain::Domain;
 use virt::sys;
 

@@ -1,14 +1,13 @@
 //! The main loop: while there is a request, look up its VMs and migrate the next one.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::io::ErrorKind;
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{fs, thread};
 
 use anyhow::{Context as _, Result};
-use trilith_core::cluster::drain::{Move, Next, REQUEST, Request, Seen, next};
-use trilith_core::types::backoff::Backoff;
+use trilith_protocol::drain::{Move, Next, REQUEST, Request, Seen, next};
+use trilith_types::backoff::Backoff;
 
 use crate::hypervisor::{Away, Hypervisor, MoveError};
 use crate::tell::ProgressReporter;

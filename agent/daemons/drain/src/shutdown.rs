@@ -1,4 +1,4 @@
-//! The two commands of `trilith-shutdown.service` ([`trilith_core::cluster::shutdown`]). They are separate processes, so
+//! The two commands of `trilith-shutdown.service` ([`trilith_cluster::shutdown`]). They are separate processes, so
 //! that no move begins after a VM was asked to shut down: on another node, it would stay off.
 
 use std::collections::BTreeMap;
@@ -9,10 +9,10 @@ use std::{fs, thread};
 use anyhow::Result;
 use hyper::Request;
 use tokio::net::UnixStream;
-use trilith_core::cluster::shutdown::wait::Wait;
-use trilith_core::cluster::shutdown::{ADVICE, Answer, ENDING, MOVING};
-use trilith_core::node::render::rollout::settings::SOCKET;
-use trilith_core::types::vms::{ORDERS, Orders};
+use trilith_node::render::rollout::settings::SOCKET;
+use trilith_protocol::shutdown::wait::Wait;
+use trilith_protocol::shutdown::{ADVICE, Answer, ENDING, MOVING};
+use trilith_types::vms::{ORDERS, Orders};
 
 use crate::tell::ProgressReporter;
 use guests::Guests;

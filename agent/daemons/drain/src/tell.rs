@@ -4,7 +4,7 @@ use std::fs;
 use std::io::ErrorKind;
 
 use anyhow::{Context as _, Result};
-use trilith_core::cluster::drain::{Move, Request, STATE, State};
+use trilith_protocol::drain::{Move, Request, STATE, State};
 
 /// Writes the state file when the state changes.
 pub(crate) struct ProgressReporter {

@@ -11,8 +11,8 @@ use hyper::Request;
 use hyper::body::Bytes;
 use hyper::header::HOST;
 use tokio::net::UnixStream;
-use trilith_core::lifecycle::health_check::{Link, Now};
-use trilith_core::types::status::{NodeStatus, State};
+use trilith_lifecycle::health_check::{Link, Now};
+use trilith_types::status::{NodeStatus, State};
 
 /// The agent's socket, unless an option names another one.
 pub(crate) const SOCKET: &str = "/run/trilith/agent.sock";
@@ -88,7 +88,7 @@ fn carrier(link: &Path) -> Link {
 
 #[cfg(test)]
 mod tests {
-    use trilith_core::types::status::{Faults, SubjectStatus};
+    use trilith_types::status::{Faults, SubjectStatus};
 
     use super::*;
 

@@ -7,12 +7,12 @@ use anyhow::{Context as _, Result};
 use clap::{Args, Parser, Subcommand};
 use sd_notify::NotifyState;
 use tokio::time::sleep;
-use trilith_core::lifecycle::health_check::{BOOTED, Before, FOLDER, LIMIT, Parts, RUN, STATE};
-use trilith_core::types::backoff::Backoff;
-use trilith_core::types::names::RootHash;
-use trilith_core::types::status::trial::{TrialReport, TrialState};
-use trilith_core::types::version::Version;
 use trilith_disks::trial as esp;
+use trilith_lifecycle::health_check::{BOOTED, Before, FOLDER, LIMIT, Parts, RUN, STATE};
+use trilith_types::backoff::Backoff;
+use trilith_types::names::RootHash;
+use trilith_types::status::trial::{TrialReport, TrialState};
+use trilith_types::version::Version;
 
 use crate::agent;
 use crate::kept::{Held, Kept, put};

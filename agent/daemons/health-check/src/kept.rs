@@ -7,9 +7,9 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
-use trilith_core::lifecycle::health_check::{BEFORE, Before, FAILED, WHY};
-use trilith_core::types::status::trial::{Failed, FailedList, TrialFailure};
-use trilith_core::types::version::Version;
+use trilith_lifecycle::health_check::{BEFORE, Before, FAILED, WHY};
+use trilith_types::status::trial::{Failed, FailedList, TrialFailure};
+use trilith_types::version::Version;
 
 /// The folder of the files.
 pub(crate) struct Kept(PathBuf);

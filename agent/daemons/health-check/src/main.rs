@@ -2,7 +2,7 @@
 //! was part of before the upgrade.
 //!
 //! The updater calls `remember` before it activates a release, and a unit calls `run` in each boot of an installed
-//! node. [`trilith_core::lifecycle::health_check`] decides whether the release has passed.
+//! node. [`trilith_lifecycle::health_check`] decides whether the release has passed.
 
 mod agent; // reads the agent's status and the links
 mod cli; // the command line

@@ -1,9 +1,9 @@
 //! Detects in the next boot that a release has failed its trial, by the tries that the boot loader has counted.
 
 use anyhow::Result;
-use trilith_core::lifecycle::health_check::Before;
-use trilith_core::types::status::trial::{Failed, NO_REASON, TrialFailure};
 use trilith_disks::trial::System;
+use trilith_lifecycle::health_check::Before;
+use trilith_types::status::trial::{Failed, NO_REASON, TrialFailure};
 
 use crate::kept::Kept;
 
@@ -46,8 +46,8 @@ fn fallen(
 
 #[cfg(test)]
 mod tests {
-    use trilith_core::lifecycle::boot::Name;
-    use trilith_core::types::names::RootHash;
+    use trilith_lifecycle::boot::Name;
+    use trilith_types::names::RootHash;
 
     use super::*;
 

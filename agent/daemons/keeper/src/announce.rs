@@ -13,7 +13,7 @@ use smoltcp::wire::{
     ArpOperation, ArpPacket, ArpRepr, EthernetAddress, Icmpv6Packet, Icmpv6Repr, IpProtocol,
     Ipv6Packet, Ipv6Repr, NdiscNeighborFlags, NdiscRepr,
 };
-use trilith_core::node::vm_networks::names::LOCAL;
+use trilith_node::vm_networks::names::LOCAL;
 
 /// The address of all nodes on a link, and its Ethernet address.
 const ALL_NODES: (Ipv6Addr, [u8; 6]) =

@@ -1,4 +1,4 @@
-//! Compares the system clock with chrony's sources, steps it, and publishes the time ([`trilith_core::cluster::clock`]).
+//! Compares the system clock with chrony's sources, steps it, and publishes the time ([`trilith_protocol::clock`]).
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::net::{SocketAddr, ToSocketAddrs as _, UdpSocket};
@@ -12,12 +12,12 @@ use nix::time::{ClockId, clock_settime};
 use sd_notify::NotifyState;
 use tokio::sync::watch;
 use trilith_clock::{STATE, published, system, uptime};
-use trilith_core::cluster::clock::{Clock, Readings, Saved, agree, ntp, poll};
-use trilith_core::config::secrets::certificate::Certificate;
-use trilith_core::node::render::chrony::Sources;
-use trilith_core::node::render::ports::NTP;
-use trilith_core::node::services::owned::{chrony, keeper};
+use trilith_config::secrets::certificate::Certificate;
 use trilith_host::fs;
+use trilith_node::ports::NTP;
+use trilith_node::render::chrony::Sources;
+use trilith_node::services::owned::{chrony, keeper};
+use trilith_protocol::clock::{Clock, Readings, Saved, agree, ntp, poll};
 
 use crate::wire;
 

@@ -8,7 +8,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::Duration;
 use std::{fs, io};
 
-use trilith_core::types::names::VmId;
+use trilith_types::names::VmId;
 
 use crate::log::{log, thread};
 use crate::system::Sink;

@@ -1,4 +1,4 @@
-//! The guard ([`trilith_core::cluster::keeper::guard`]). It reads the keeper's files, so it also works if the keeper hangs. If
+//! The guard ([`trilith_protocol::keeper::guard`]). It reads the keeper's files, so it also works if the keeper hangs. If
 //! the guard fails or stops reporting, systemd resets the node.
 
 use std::collections::BTreeSet;
@@ -9,14 +9,13 @@ use std::{fs, io};
 use anyhow::Result;
 use nix::sys::mman::{MlockAllFlags, mlockall};
 use sd_notify::NotifyState;
-use trilith_core::cluster::keeper::guard::{Guard, MARK, SHORTEST, is_real};
-use trilith_core::node::render::keeper::GUARD;
-use trilith_core::node::services::owned::keeper::SECRETS;
-use trilith_core::types::names::VmId;
+use trilith_node::render::keeper::GUARD;
+use trilith_node::services::owned::keeper::SECRETS;
+use trilith_protocol::keeper::guard::{Guard, MARK, SHORTEST, is_real};
+use trilith_types::names::VmId;
 
-use crate::log::{self, log};
 use crate::node::now;
-use crate::{freezer, wire};
+use crate::{freezer, log, wire};
 
 /// The time of the last request for the node's lease that was granted.
 pub(crate) const RENEWED: &str = "/run/trilith-keeper/renewed.json";

@@ -1,4 +1,4 @@
-//! Holds the leases of this node ([`trilith_core::cluster::keeper`]), and on a coordinator grants those of the others.
+//! Holds the leases of this node ([`trilith_protocol::keeper`]), and on a coordinator grants those of the others.
 //!
 //! A lease ends a second after the last request, so nothing may delay this program: it is locked in memory, has real-time
 //! priority, and its main thread waits for no disk. If it fails, the kernel ends its leases.
@@ -26,9 +26,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use tokio::time::sleep;
-use trilith_core::node::render::keeper::{SETTINGS, Settings};
-use trilith_core::node::services::owned::keeper::SECRETS;
 use trilith_host::task::spawn_local;
+use trilith_node::render::keeper::{SETTINGS, Settings};
+use trilith_node::services::owned::keeper::SECRETS;
 
 use freezer::Freezer;
 pub use links::{Link, Links};

@@ -9,7 +9,7 @@ use nix::ifaddrs::{InterfaceAddress, getifaddrs};
 use nix::net::if_::InterfaceFlags;
 use nix::sys::socket::LinkAddr;
 use tokio::sync::watch;
-use trilith_core::node::render::keeper::Settings;
+use trilith_node::render::keeper::Settings;
 
 use crate::log::thread;
 use crate::node::publish;

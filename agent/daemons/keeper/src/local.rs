@@ -6,9 +6,9 @@ use std::{fs, io};
 
 use tokio::io::{BufReader, split};
 use tokio::net::UnixListener;
-use trilith_core::cluster::keeper::SOCKET;
 use trilith_host::net::{Listener, Stream};
 use trilith_host::task::spawn_local;
+use trilith_protocol::keeper::SOCKET;
 
 use crate::node::Shared;
 use crate::wire;

@@ -8,16 +8,16 @@ use std::rc::Rc;
 
 use anyhow::{Context as _, Result};
 use tokio::sync::{broadcast, watch};
-use trilith_core::cluster::keeper::filter::Table;
-use trilith_core::cluster::keeper::witness::{self, Exclusion, Preference, Seat};
-use trilith_core::cluster::keeper::{
+use trilith_host::{clock, fs};
+use trilith_nftables::Filter;
+use trilith_node::render::keeper::Settings;
+use trilith_protocol::keeper::filter::Table;
+use trilith_protocol::keeper::witness::{self, Exclusion, Preference, Seat};
+use trilith_protocol::keeper::{
     Action, Answer, Keeper, Lease, Millis, Orders, Path, Peer, Request, STORED_FENCES,
     STORED_ORDERS, Status,
 };
-use trilith_core::node::render::keeper::Settings;
-use trilith_core::types::names::NodeId;
-use trilith_host::{clock, fs};
-use trilith_nftables::Filter;
+use trilith_types::names::NodeId;
 
 use crate::floating::Wanted;
 use crate::freezer::{Freezer, Order};

@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use tokio::io::{AsyncBufRead, AsyncWrite, BufReader, split};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
-use trilith_core::cluster::keeper::Peer;
-use trilith_core::node::render::keeper::Settings;
-use trilith_core::node::render::ports::KEEPER;
-use trilith_core::types::names::NodeId;
 use trilith_host::task::{JoinSet, spawn_local};
 use trilith_http::listen::{HANDSHAKE, HANDSHAKES, Handshakes};
+use trilith_node::ports::KEEPER;
+use trilith_node::render::keeper::Settings;
+use trilith_protocol::keeper::Peer;
+use trilith_types::names::NodeId;
 
 use crate::log::log;
 use crate::node::Shared;

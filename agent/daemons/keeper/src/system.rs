@@ -7,8 +7,8 @@ use anyhow::{Context as _, Result};
 use nix::sys::mman::{MlockAllFlags, mlockall};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
-use trilith_core::node::render::keeper::Settings;
 use trilith_nftables::{Filter, Nftables, Sets};
+use trilith_node::render::keeper::Settings;
 
 use crate::freezer::{self, Order};
 use crate::links::{self, Link, Links};

@@ -9,8 +9,8 @@ use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio_rustls::TlsStream;
-use trilith_core::node::services::owned::keeper::SECRETS;
 use trilith_http::listen::bind;
+use trilith_node::services::owned::keeper::SECRETS;
 use trilith_tls::{Ends, is_of};
 
 /// The traffic class with DSCP CS6, for network control (RFC 4594).

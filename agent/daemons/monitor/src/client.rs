@@ -14,13 +14,13 @@ use reqwest::{Client, Method, RequestBuilder};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio_rustls::TlsConnector;
-use trilith_core::node::render::monitor::Node;
-use trilith_core::node::render::ports::MONITOR;
-use trilith_core::node::services::owned::monitor::SECRETS;
-use trilith_core::types::answers::{LONGEST, TooLong};
-use trilith_core::types::names::NodeId;
-use trilith_core::types::status::NodeStatus;
+use trilith_node::ports::MONITOR;
+use trilith_node::render::monitor::Node;
+use trilith_node::services::owned::monitor::SECRETS;
 use trilith_tls::Ends;
+use trilith_types::answers::{LONGEST, TooLong};
+use trilith_types::names::NodeId;
+use trilith_types::status::NodeStatus;
 
 use crate::monitor::Monitor;
 

@@ -6,14 +6,14 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use reqwest::Method;
 use serde::{Deserialize, Serialize};
-use trilith_core::cluster::overview::{
+use trilith_cluster::overview::{
     Answer, Answers, Asked, Observations, Recorded, RolloutState, Vitals, differences,
 };
-use trilith_core::config::bundle::Edition;
-use trilith_core::node::render::ports::PEERS;
-use trilith_core::node::render::rollout::settings::PATH;
-use trilith_core::types::names::NodeId;
-use trilith_core::types::status::NodeStatus;
+use trilith_config::edition::Edition;
+use trilith_node::ports::PEERS;
+use trilith_node::render::rollout::settings::PATH;
+use trilith_types::names::NodeId;
+use trilith_types::status::NodeStatus;
 
 use crate::client::{SLOW, json};
 use crate::lead::ROUND;

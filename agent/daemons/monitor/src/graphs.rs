@@ -7,9 +7,9 @@ use anyhow::{Context as _, Result, ensure};
 use axum::http::StatusCode;
 use futures_util::future::join_all;
 use serde::Deserialize;
-use trilith_core::cluster::history::{Graph, GraphList, GraphRange, Series};
-use trilith_core::node::render::ports::PROMETHEUS;
-use trilith_core::node::render::prometheus::INTERVAL;
+use trilith_cluster::history::{Graph, GraphList, GraphRange, Series};
+use trilith_node::ports::PROMETHEUS;
+use trilith_node::render::prometheus::INTERVAL;
 
 use crate::client::{Refused, SLOW, bad, json, text};
 use crate::monitor::{Monitor, now};

@@ -9,9 +9,10 @@ use tokio_postgres::error::SqlState;
 use tokio_postgres::types::ToSql;
 use tokio_postgres::{Config, Row};
 use tokio_postgres_rustls::MakeRustlsConnect;
-use trilith_core::cluster::history::{Entry, HistoryPage, MOST, Search, line};
-use trilith_core::cluster::overview::Service;
-use trilith_core::node::patroni::Account;
+use trilith_cluster::history::{Entry, HistoryPage, MOST, Search};
+use trilith_cluster::overview::Service;
+use trilith_cluster::problems::line;
+use trilith_node::patroni::Account;
 
 use crate::client::bad;
 use crate::monitor::{Monitor, every};

@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result};
 use serde::Deserialize;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tracing::warn;
-use trilith_core::cluster::history::Entry;
+use trilith_cluster::history::Entry;
 
 use crate::client::SLOW;
 use crate::files::{self, CURSOR};

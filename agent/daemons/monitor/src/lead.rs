@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use futures_util::future::join_all;
 use tracing::{debug, info};
-use trilith_core::cluster::alerts::election::{Choice, Standing, choose};
-use trilith_core::cluster::overview::{Observations, differences, overview};
-use trilith_core::node::render::monitor::OVERVIEW;
-use trilith_core::types::names::NodeId;
+use trilith_cluster::alerts::election::{Choice, Standing, choose};
+use trilith_cluster::overview::{Observations, differences, overview};
+use trilith_node::render::monitor::OVERVIEW;
+use trilith_types::names::NodeId;
 
 use crate::client::json;
 use crate::monitor::{Copied, Monitor, every, now};

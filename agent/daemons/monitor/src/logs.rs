@@ -5,8 +5,8 @@ use std::fmt::Write as _;
 use anyhow::{Result, ensure};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use trilith_core::cluster::history::{LogSearch, Logs, MOST, NodeLine};
-use trilith_core::node::diagnosis::journal::Line;
+use trilith_cluster::history::{LogSearch, Logs, MOST, NodeLine};
+use trilith_node::diagnosis::journal::Line;
 
 use crate::client::{SLOW, bad, json, text};
 use crate::monitor::Monitor;

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context as _, Result};
 use tokio::signal::unix::{SignalKind, signal};
-use trilith_core::node::render::monitor::SETTINGS;
+use trilith_node::render::monitor::SETTINGS;
 
 use crate::monitor::Monitor;
 

@@ -7,9 +7,9 @@ use std::path::Path;
 use anyhow::Result;
 use tokio::task::spawn_blocking;
 use tracing::warn;
-use trilith_core::cluster::overview::float;
-use trilith_core::node::render::monitor::METRICS;
-use trilith_core::node::render::ports::API;
+use trilith_cluster::overview::float;
+use trilith_node::ports::API;
+use trilith_node::render::monitor::METRICS;
 
 use crate::files;
 use crate::monitor::{Monitor, every};

@@ -13,15 +13,13 @@ use serde::{Deserialize, Serialize};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
-use trilith_core::cluster::alerts::api::{Deliveries, Delivery};
-use trilith_core::cluster::alerts::messages::Message;
-use trilith_core::cluster::alerts::webhooks::recognise;
-use trilith_core::cluster::history::line;
-use trilith_core::config::cluster_file::LogProtocol;
-use trilith_core::config::cluster_file::monitoring::{
-    Destination, Hook, HookFormat, Mail, Webhook,
-};
-use trilith_core::types::names::{ReceiverName, SecretName};
+use trilith_cluster::alerts::api::{Deliveries, Delivery};
+use trilith_cluster::alerts::messages::Message;
+use trilith_cluster::alerts::webhooks::recognise;
+use trilith_cluster::problems::line;
+use trilith_config::cluster_file::LogProtocol;
+use trilith_config::cluster_file::monitoring::{Destination, Hook, HookFormat, Mail, Webhook};
+use trilith_types::names::{ReceiverName, SecretName};
 
 use crate::client::{Refused, SLOW, json, outside, text};
 use crate::lead;

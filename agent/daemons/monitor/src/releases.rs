@@ -8,10 +8,10 @@ use reqwest::{RequestBuilder, StatusCode};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tracing::info;
-use trilith_core::lifecycle::update::{fixes, source};
-use trilith_core::types::names::{Channel, Source};
-use trilith_core::types::utc;
-use trilith_core::types::version::Version;
+use trilith_lifecycle::update::{fixes, source};
+use trilith_types::names::{Channel, Source};
+use trilith_types::utc;
+use trilith_types::version::Version;
 
 use crate::client::{Refused, SLOW, json, outside};
 use crate::files::{self, RELEASE};

@@ -9,11 +9,11 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Json, Router};
-use trilith_core::cluster::alerts::Ledger;
-use trilith_core::cluster::alerts::api::{AlertList, Command, Refusal};
-use trilith_core::cluster::history::{Entry, Kind};
-use trilith_core::types::answers::LONGEST;
-use trilith_core::types::names::NodeId;
+use trilith_cluster::alerts::Ledger;
+use trilith_cluster::alerts::api::{AlertList, Command, Refusal};
+use trilith_cluster::history::{Entry, Kind};
+use trilith_types::answers::LONGEST;
+use trilith_types::names::NodeId;
 
 use crate::client::{Refused, json};
 use crate::monitor::{Leaving, Monitor, now};

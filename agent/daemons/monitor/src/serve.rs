@@ -10,9 +10,9 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use tokio::net::{TcpStream, UnixListener};
 use tokio::time::timeout;
-use trilith_core::node::render::monitor::SOCKET;
-use trilith_core::node::render::ports::MONITOR;
 use trilith_http::listen::{HANDSHAKE, IDLE, bind};
+use trilith_node::ports::MONITOR;
+use trilith_node::render::monitor::SOCKET;
 
 use crate::monitor::Monitor;
 use crate::routes;

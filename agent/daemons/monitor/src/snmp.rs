@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use futures_util::future::join_all;
-use trilith_core::types::names::NodeId;
+use trilith_types::names::NodeId;
 
 use crate::monitor::{Monitor, every, now};
 use crate::{client, files};

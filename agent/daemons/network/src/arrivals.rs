@@ -18,9 +18,9 @@ use nix::sys::socket::{
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 use tokio::task::{JoinHandle, spawn_local};
-use trilith_core::node::vm_networks::Arrival;
-use trilith_core::node::vm_networks::kernel::Step;
-use trilith_core::types::names::MacAddr;
+use trilith_node::vm_networks::Arrival;
+use trilith_node::vm_networks::kernel::Step;
+use trilith_types::names::MacAddr;
 
 use crate::kernel::Kernel;
 use crate::peers::Peers;

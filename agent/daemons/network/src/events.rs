@@ -14,9 +14,9 @@ use rtnetlink::packet_route::RouteNetlinkMessage as Message;
 use rtnetlink::packet_route::neighbour::NeighbourAttribute;
 use rtnetlink::sys::protocols::NETLINK_ROUTE;
 use rtnetlink::sys::{Socket, SocketAddr};
-use trilith_core::node::vm_networks::names::PROTOCOL;
-use trilith_core::types::names::MacAddr;
-use trilith_core::types::networks::catalog::FILE;
+use trilith_node::vm_networks::names::PROTOCOL;
+use trilith_types::names::MacAddr;
+use trilith_types::networks::catalog::FILE;
 
 use crate::{kernel, netlink};
 

@@ -1,4 +1,4 @@
-//! Creates the virtual functions of the trunks, and reserves them for VMs ([`trilith_core::node::vm_networks::functions`]).
+//! Creates the virtual functions of the trunks, and reserves them for VMs ([`trilith_node::vm_networks::functions`]).
 
 use std::fs::{self, File};
 use std::io;
@@ -6,13 +6,14 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
-use trilith_core::node::render::networks::Settings;
-use trilith_core::node::vm_networks::functions::{self, Card, RELEASE, Step};
-use trilith_core::node::vm_networks::kernel::Observed;
-use trilith_core::node::vms::functions::cards;
-use trilith_core::types::names::{MacAddr, NetName, VmId};
-use trilith_core::types::networks::catalog::Catalog;
-use trilith_core::types::networks::functions::{FILE, Reservation, Reservations, Sriov};
+use trilith_node::vm_networks::functions::{self, Card, RELEASE, Step};
+use trilith_node::vm_networks::kernel::Observed;
+use trilith_node::vm_networks::settings::Settings;
+use trilith_node::vms::functions::cards;
+use trilith_types::names::{MacAddr, NetName, VmId};
+use trilith_types::networks::catalog::Catalog;
+use trilith_types::networks::functions::{FILE, Reservation, Reservations};
+use trilith_types::vms::hardware::Sriov;
 
 use crate::files;
 use crate::kernel::Kernel;

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
-use trilith_core::node::vm_networks::Scope;
-use trilith_core::node::vm_networks::guard::{Guard, LOADED, Occupancy, Offence, keys};
-use trilith_core::types::networks::catalog::Finding;
 use trilith_nftables::Nftables;
+use trilith_node::vm_networks::Scope;
+use trilith_node::vm_networks::guard::{Guard, LOADED, Occupancy, Offence, keys};
+use trilith_types::networks::catalog::Finding;
 
 /// The shortest time between two looks at the kernel's notes.
 const PERIOD: Duration = Duration::from_secs(5);

@@ -11,9 +11,9 @@ use tokio::net::TcpSocket;
 use tokio::sync::Notify;
 use tokio::task::{JoinHandle, spawn_local};
 use tokio::time::{interval, timeout};
-use trilith_core::node::vm_networks::Check;
-use trilith_core::types::names::{MacAddr, NetName};
-use trilith_core::types::networks::Named;
+use trilith_node::vm_networks::Check;
+use trilith_types::names::{MacAddr, NetName};
+use trilith_types::networks::Named;
 
 /// The time between two probes, and their time limit.
 const PERIOD: Duration = Duration::from_secs(2);

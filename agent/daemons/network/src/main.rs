@@ -1,4 +1,4 @@
-//! `trilith-network`: sets up the networks of the VMs on this node ([`trilith_core::node::vm_networks`]).
+//! `trilith-network`: sets up the networks of the VMs on this node ([`trilith_node::vm_networks`]).
 //!
 //! One thread compares the kernel with the records, again after each change. The main thread does what must not wait for
 //! that: it activates the port of a VM that arrives, copies its connections, and runs health checks. Packets pass while this
@@ -28,9 +28,10 @@ use std::rc::Rc;
 use anyhow::{Context as _, Result, bail};
 use tokio::sync::watch;
 use tokio::task::LocalSet;
-use trilith_core::node::render::networks::{SETTINGS, Settings};
-use trilith_core::node::services::owned::networks::SECRETS;
-use trilith_core::types::networks::catalog::{REPORT, Report};
+use trilith_node::render::networks::SETTINGS;
+use trilith_node::services::owned::networks::SECRETS;
+use trilith_node::vm_networks::settings::Settings;
+use trilith_types::networks::catalog::{REPORT, Report};
 
 use arrivals::Arrivals;
 use functions::Hook;

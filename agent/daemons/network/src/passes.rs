@@ -8,15 +8,15 @@ use std::{fs, io, mem};
 
 use anyhow::{Context as _, Result};
 use tokio::sync::watch;
-use trilith_core::node::render::networks::Settings;
-use trilith_core::node::vm_networks::announcements::Announcements;
-use trilith_core::node::vm_networks::answers::{self, Answers};
-use trilith_core::node::vm_networks::kernel::{Observed, Step};
-use trilith_core::node::vm_networks::ruleset::{FIREWALL, Ruleset, has_rules};
-use trilith_core::node::vm_networks::{Arrival, Check, Scope, names};
-use trilith_core::types::names::{MacAddr, NetName};
-use trilith_core::types::networks::catalog::{self, Catalog, Finding};
 use trilith_nftables::Nftables;
+use trilith_node::vm_networks::announcements::Announcements;
+use trilith_node::vm_networks::answers::{self, Answers};
+use trilith_node::vm_networks::kernel::{Observed, Step};
+use trilith_node::vm_networks::ruleset::{FIREWALL, Ruleset, has_rules};
+use trilith_node::vm_networks::settings::Settings;
+use trilith_node::vm_networks::{Arrival, Check, Scope, names};
+use trilith_types::names::{MacAddr, NetName};
+use trilith_types::networks::catalog::{self, Catalog, Finding};
 
 use crate::events::Events;
 use crate::guard::Sentry;

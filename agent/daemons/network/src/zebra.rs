@@ -5,8 +5,8 @@ use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 use socket2::{Domain, SockAddr, Socket, Type};
-use trilith_core::node::vm_networks::announcements::{Announcement, Answer};
-use trilith_core::types::names::MacAddr;
+use trilith_node::vm_networks::announcements::{Announcement, Answer};
+use trilith_types::names::MacAddr;
 
 /// zebra's socket, which the group `frrvty` may use.
 const SOCKET: &str = "/run/frr/zebra.vty";

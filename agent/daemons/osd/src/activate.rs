@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use trilith_core::node::ceph::osds::activation::{Decision, Facts, decide};
-use trilith_core::node::ceph::osds::label::Label;
-use trilith_core::node::ceph::osds::outcome::Outcome;
-use trilith_core::node::ceph::osds::{FOLDER, PREFIX, Request};
 use trilith_disks::block::Device;
+use trilith_node::ceph::osds::activation::{Decision, Facts, decide};
+use trilith_node::ceph::osds::label::Label;
+use trilith_node::ceph::osds::outcome::Outcome;
+use trilith_node::ceph::osds::{FOLDER, PREFIX, Request};
 
 use crate::partitions::{self, NoRoom};
 use crate::{LEFT_ALONE, ceph, disk, encryption, folder, make, publish};

@@ -8,8 +8,8 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use trilith_core::cluster::apply::TRIAL;
 use trilith_disks::block::Device;
+use trilith_protocol::configuration::TRIAL;
 
 use crate::encryption::{self, MAPPINGS, header};
 use crate::key_slots::SHARE;

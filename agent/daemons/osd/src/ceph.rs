@@ -5,15 +5,15 @@ use std::io::Read as _;
 
 use anyhow::{Context as _, Result, bail};
 use serde_json::{Value, json};
-use trilith_core::config::secrets::ceph_key::KeyType;
-use trilith_core::lifecycle::versions::Major;
-use trilith_core::node::ceph::osds::activation::Known;
-use trilith_core::node::ceph::osds::removal::Need;
-use trilith_core::node::ceph::pools::answer::Reply;
-use trilith_core::node::ceph::pools::is_missed;
-use trilith_core::node::ceph::space::{self, Shortage, Space};
-use trilith_core::node::services::owned::ceph::AGENT_SECRETS;
+use trilith_config::secrets::ceph_key::KeyType;
 use trilith_disks::exec;
+use trilith_lifecycle::versions::Major;
+use trilith_node::ceph::osds::activation::Known;
+use trilith_node::ceph::osds::removal::Need;
+use trilith_node::ceph::pools::answer::Reply;
+use trilith_node::ceph::pools::is_missed;
+use trilith_node::ceph::space::{self, Shortage, Space};
+use trilith_node::services::owned::ceph::AGENT_SECRETS;
 
 use crate::encryption::Keys;
 

@@ -5,9 +5,9 @@ use std::{env, fs};
 
 use anyhow::{Context as _, Result};
 use nix::time::{ClockId, clock_gettime};
-use trilith_core::node::ceph::osds::FOLDER;
-use trilith_core::node::ceph::osds::crashes::{Crashes, DOWN, MEMORY, Verdict};
 use trilith_disks::exec;
+use trilith_node::ceph::osds::FOLDER;
+use trilith_node::ceph::osds::crashes::{Crashes, DOWN, MEMORY, Verdict};
 
 use crate::{delete, publish};
 

@@ -6,10 +6,10 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result};
 use serde::Deserialize;
-use trilith_core::node::ceph::osds::activation::{Content, Partition};
-use trilith_core::node::ceph::osds::label::{BEGINNING, Label, encrypted, uuids};
 use trilith_disks::block::Device;
 use trilith_disks::{erase, exec};
+use trilith_node::ceph::osds::activation::{Content, Partition};
+use trilith_node::ceph::osds::label::{BEGINNING, Label, encrypted, uuids};
 
 /// A device in the output of lsblk.
 #[derive(Deserialize)]

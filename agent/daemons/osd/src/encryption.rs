@@ -11,11 +11,11 @@ use std::path::Path;
 use anyhow::{Context as _, Result};
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
-use trilith_core::node::ceph::osds::FOLDER;
-use trilith_core::node::ceph::osds::label::encrypted;
-use trilith_core::node::services::owned::ceph::NODE_KEY;
 use trilith_disks::block::Device;
 use trilith_disks::{exec, trial};
+use trilith_node::ceph::osds::FOLDER;
+use trilith_node::ceph::osds::label::encrypted;
+use trilith_node::services::owned::ceph::NODE_KEY;
 
 use crate::key_slots::{BOTH, Header, QUICK, SHARE};
 use crate::make::random_uuid;

@@ -10,14 +10,14 @@ use std::thread::{self, JoinHandle};
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
-use trilith_core::node::ceph::osds::activation::Known;
-use trilith_core::node::ceph::osds::erasure::{self, Content, Hindrance, PATIENCE, Target};
-use trilith_core::node::ceph::osds::label::BEGINNING;
-use trilith_core::node::ceph::osds::removal::Removal;
-use trilith_core::types::names::size;
 use trilith_disks::block::Device;
 use trilith_disks::erase;
 use trilith_disks::table::areas;
+use trilith_node::ceph::osds::activation::Known;
+use trilith_node::ceph::osds::erasure::{self, Content, Hindrance, PATIENCE, Target};
+use trilith_node::ceph::osds::label::BEGINNING;
+use trilith_node::ceph::osds::removal::Removal;
+use trilith_types::names::size;
 
 use crate::{disk, encryption, partitions};
 

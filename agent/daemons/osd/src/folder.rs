@@ -13,8 +13,8 @@ use nix::fcntl::{AT_FDCWD, AtFlags, OFlag, OpenHow, ResolveFlag, openat2};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::stat::{Mode, mkdirat};
 use nix::unistd::{UnlinkatFlags, User, fchownat, symlinkat, unlinkat};
-use trilith_core::node::ceph::osds::ACTIVE;
 use trilith_disks::exec;
+use trilith_node::ceph::osds::ACTIVE;
 
 use crate::make::{CEPH, ceph_user, give_to_ceph};
 

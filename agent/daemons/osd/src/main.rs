@@ -1,7 +1,7 @@
 //! `trilith-osd`: creates the OSD on a disk, prepares it for its start, and keeps it down after too many crashes.
 //!
-//! The units `trilith-osd@` and `ceph-osd@` call this program. [`trilith_core::node::ceph::osds::activation`] decides
-//! what is done with a disk, and [`trilith_core::node::ceph::osds::crashes`] when an OSD stays down.
+//! The units `trilith-osd@` and `ceph-osd@` call this program. [`trilith_node::ceph::osds::activation`] decides
+//! what is done with a disk, and [`trilith_node::ceph::osds::crashes`] when an OSD stays down.
 //! `ceph-mon-prepare` calls it for the decisions about lost monitors.
 
 mod activate; // prepares the OSD on a disk for its start

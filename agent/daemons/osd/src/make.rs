@@ -6,9 +6,9 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result};
 use nix::unistd::{User, chown};
-use trilith_core::node::ceph::osds::activation::Making;
 use trilith_disks::block::Device;
 use trilith_disks::exec;
+use trilith_node::ceph::osds::activation::Making;
 
 use crate::activate::Place;
 use crate::encryption::{Keys, Role};

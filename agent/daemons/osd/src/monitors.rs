@@ -5,7 +5,7 @@ use std::io::{self, Write as _};
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
-use trilith_core::node::ceph::survivors;
+use trilith_node::ceph::survivors;
 
 /// Prints the monitors that continue alone, or nothing if the file does not count yet.
 pub(crate) fn confirmed(file: &Path, monitors: &str) -> Result<()> {

@@ -7,14 +7,14 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use nix::sys::stat::{Mode, SFlag, makedev, mknod};
-use trilith_core::lifecycle::boot::VAR_TYPE;
-use trilith_core::lifecycle::slots::OSD;
-use trilith_core::node::ceph::osds::activation::Known;
-use trilith_core::node::ceph::osds::layout::{self, Area, FREE, Fast, Room};
-use trilith_core::node::ceph::osds::{FOLDER, Request};
 use trilith_disks::block::Device;
 use trilith_disks::exec;
 use trilith_disks::table::areas;
+use trilith_lifecycle::boot::VAR_TYPE;
+use trilith_lifecycle::slots::OSD;
+use trilith_node::ceph::osds::activation::Known;
+use trilith_node::ceph::osds::layout::{self, Area, FREE, Fast, Room};
+use trilith_node::ceph::osds::{FOLDER, Request};
 
 use crate::{ceph, delete, disk, encryption, make};
 

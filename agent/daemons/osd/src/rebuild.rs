@@ -5,12 +5,12 @@
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
-use trilith_core::node::ceph::MONITORS;
-use trilith_core::node::ceph::osds::ACTIVE;
-use trilith_core::node::ceph::osds::activation::Known;
-use trilith_core::node::ceph::osds::label::Label;
-use trilith_core::node::ceph::rebuild::{Order, Search};
 use trilith_disks::exec;
+use trilith_node::ceph::MONITORS;
+use trilith_node::ceph::osds::ACTIVE;
+use trilith_node::ceph::osds::activation::Known;
+use trilith_node::ceph::osds::label::Label;
+use trilith_node::ceph::rebuild::{Order, Search};
 
 use crate::make::CEPH;
 use crate::{ceph, disk, folder};

@@ -7,18 +7,16 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use tempfile::NamedTempFile;
-use trilith_core::node::ceph::osds::activation::Known;
-use trilith_core::node::ceph::osds::crashes::{DOWN, MEMORY};
-use trilith_core::node::ceph::osds::erasure::{self, Erasure, Hindrance, TRIGGER};
-use trilith_core::node::ceph::osds::outcome::Outcome;
-use trilith_core::node::ceph::osds::records::{EXTENSION, Identity, RECORDS, Record};
-use trilith_core::node::ceph::osds::removal::{
-    Action, Facts, Need, PROGRESS, Removal, Stage, decide,
-};
-use trilith_core::node::ceph::osds::{FOLDER, PREFIX, UNITS};
-use trilith_core::node::ceph::pools::Step;
 use trilith_disks::block::Device;
 use trilith_disks::exec;
+use trilith_node::ceph::osds::activation::Known;
+use trilith_node::ceph::osds::crashes::{DOWN, MEMORY};
+use trilith_node::ceph::osds::erasure::{self, Erasure, Hindrance, TRIGGER};
+use trilith_node::ceph::osds::outcome::Outcome;
+use trilith_node::ceph::osds::records::{EXTENSION, Identity, RECORDS, Record};
+use trilith_node::ceph::osds::removal::{Action, Facts, Need, PROGRESS, Removal, Stage, decide};
+use trilith_node::ceph::osds::{FOLDER, PREFIX, UNITS};
+use trilith_node::ceph::pools::Step;
 
 use crate::eraser::Eraser;
 use crate::{ceph, delete, encryption, folder, partitions, publish};

@@ -1,4 +1,4 @@
-//! Searches the disks for OSDs of this cluster, for as long as the agent requests it ([`trilith_core::node::ceph::rebuild`]).
+//! Searches the disks for OSDs of this cluster, for as long as the agent requests it ([`trilith_node::ceph::rebuild`]).
 
 use std::fs;
 use std::io::ErrorKind;
@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use serde::de::DeserializeOwned;
-use trilith_core::node::ceph::rebuild::{FOUND, Found, ORDER, SEARCH, Search};
 use trilith_disks::block::Device;
 use trilith_disks::{candidate, erase, exec};
+use trilith_node::ceph::rebuild::{FOUND, Found, ORDER, SEARCH, Search};
 
 use crate::{delete, publish, rebuild};
 

@@ -1,4 +1,4 @@
-//! `trilith-replica`: carries out one order of the API ([`trilith_core::cluster::replicas::orders`]). It has the key for Ceph,
+//! `trilith-replica`: carries out one order of the API ([`trilith_cluster::replicas::orders`]). It has the key for Ceph,
 //! but neither the records nor the key for peers.
 
 mod round; // the blocks of a round between two clusters
@@ -16,8 +16,8 @@ use std::time::Duration;
 use anyhow::{Result, anyhow};
 use serde_json::{Value, json};
 use trilith_ceph::pool::{Pool, Volume};
-use trilith_core::cluster::backups::orders::Reply;
-use trilith_core::cluster::replicas::orders::{FOR_API, FOR_PEER, Order};
+use trilith_cluster::backups::orders::Reply;
+use trilith_cluster::replicas::orders::{FOR_API, FOR_PEER, Order};
 use trilith_repository::Meter;
 
 /// The time between two messages about the progress.

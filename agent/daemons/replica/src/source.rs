@@ -1,5 +1,5 @@
 //! Takes and sends the snapshots of a VM's volumes. As for backups, a running VM is read at a snapshot of its group, and the
-//! changes are those since an ordinary snapshot ([`trilith_core::cluster::backups::snapshots`]).
+//! changes are those since an ordinary snapshot ([`trilith_cluster::backups::snapshots`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{ErrorKind, Write};
@@ -8,12 +8,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use trilith_ceph::pool::{Mode, Pool, Volume};
-use trilith_core::cluster::backups::snapshots::{REPLICA, target};
-use trilith_core::cluster::replicas::orders::Sent;
-use trilith_core::cluster::replicas::{Round, Seal};
-use trilith_core::cluster::vms::snapshots::Snapshot;
-use trilith_core::types::vms::volumes;
+use trilith_cluster::replicas::orders::Sent;
+use trilith_cluster::replicas::{Round, Seal};
+use trilith_protocol::volumes::snapshots::{REPLICA, Snapshot, target};
 use trilith_repository::parallel;
+use trilith_types::vms::volumes;
 
 use crate::round::{Disk, Frozen, Original, Sender};
 use crate::{Missing, exists, unless};

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result, ensure};
 use trilith_ceph::pool::{Mode, Pool, Volume};
-use trilith_core::cluster::backups::orders::Destination;
-use trilith_core::cluster::replicas::Seal;
-use trilith_core::types::vms::volumes::POOL;
+use trilith_cluster::backups::orders::Destination;
+use trilith_cluster::replicas::Seal;
 use trilith_repository::{is_empty, parallel};
+use trilith_types::vms::volumes::POOL;
 
 use crate::round::{Disk, Replica};
 use crate::{STOPS, exists};

@@ -11,7 +11,7 @@ mod tests;
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use trilith_core::node::vm_networks::answers::Port;
+use trilith_node::vm_networks::answers::Port;
 
 /// The lifetime of addresses, prefixes and DNS servers in seconds.
 const LEASE: u32 = 3600;

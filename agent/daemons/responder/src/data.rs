@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use trilith_core::node::vm_networks::answers::{Answers, Port, Router, Tenant};
+use trilith_node::vm_networks::answers::{Answers, Port, Router, Tenant};
 
 /// The [`Answers`] and their index.
 #[derive(Debug, Default)]

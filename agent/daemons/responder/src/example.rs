@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use serde_json::{Value, json};
 use simple_dns::rdata::{OPT, RData};
 use simple_dns::{CLASS, Name, Packet, PacketFlag, QTYPE, Question};
-use trilith_core::node::vm_networks::answers::{Answers, Port};
+use trilith_node::vm_networks::answers::{Answers, Port};
 
 /// The Ethernet address of the port `tap1`.
 pub(crate) const MAC: [u8; 6] = [0x52, 0x54, 0, 0, 0, 1];

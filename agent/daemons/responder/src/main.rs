@@ -14,7 +14,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use tokio::signal::unix::{SignalKind, signal};
-use trilith_core::node::vm_networks::answers;
+use trilith_node::vm_networks::answers;
 
 fn main() -> ExitCode {
     let file = std::env::args_os().nth(1).map_or_else(|| answers::FILE.into(), PathBuf::from);

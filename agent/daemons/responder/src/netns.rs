@@ -13,9 +13,9 @@ use nix::sched::{CloneFlags, setns};
 use simple_dns::TYPE;
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use tempfile::TempDir;
-use trilith_core::node::vm_networks::answers::Answers;
 use trilith_lab::command::sh;
 use trilith_lab::network::Network;
+use trilith_node::vm_networks::answers::Answers;
 
 use crate::example::{self, MAC, query, summary};
 

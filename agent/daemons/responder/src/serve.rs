@@ -25,7 +25,7 @@ use tokio::io::unix::AsyncFd;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet, LocalSet, spawn_local};
 use tokio::time::sleep;
-use trilith_core::node::vm_networks::answers::Answers;
+use trilith_node::vm_networks::answers::Answers;
 
 use crate::data::Data;
 use limits::Limits;

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use aws_lc_rs::digest::{Context, SHA256};
-use trilith_core::lifecycle::release::{Part, Way, cheapest};
-use trilith_core::types::names::{RootHash, Sha256, hex};
+use trilith_lifecycle::release::{Part, Way, cheapest};
+use trilith_types::names::{RootHash, Sha256, hex};
 
 mod chunks; // downloads the chunks that are missing on this node
 mod delta; // downloads the difference to an older release

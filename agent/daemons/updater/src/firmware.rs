@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
-use trilith_core::lifecycle::efi::GLOBAL;
-use trilith_core::lifecycle::efi::signatures::{Database, VENDOR};
 use trilith_disks::efi::Variables;
 use trilith_disks::esp;
+use trilith_lifecycle::efi::GLOBAL;
+use trilith_lifecycle::efi::signatures::{Database, VENDOR};
 
 use crate::signature;
 

@@ -6,16 +6,16 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
-use trilith_core::lifecycle::slots::Layout;
-use trilith_core::lifecycle::update::{Disk, DiskFormat, Esp, Observed};
-use trilith_core::lifecycle::{boot, health_check};
-use trilith_core::node::services::owned::ceph::NODE_KEY;
-use trilith_core::node::var_space::FREE;
-use trilith_core::types::status::trial::FailedList;
 use trilith_disks::block::{Device, Devices};
 use trilith_disks::efi::Variables;
 use trilith_disks::mounted::{self, Mounted, Way};
 use trilith_disks::{booted, esp, slot, table};
+use trilith_lifecycle::slots::Layout;
+use trilith_lifecycle::update::{Disk, DiskFormat, Esp, Observed};
+use trilith_lifecycle::{boot, health_check};
+use trilith_node::services::owned::ceph::NODE_KEY;
+use trilith_node::var_space::FREE;
+use trilith_types::status::trial::FailedList;
 
 use crate::firmware::Lists;
 use crate::memory::{FOLDER, Memory};

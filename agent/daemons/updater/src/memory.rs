@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 use serde::{Deserialize, Serialize};
-use trilith_core::types::names::{RootHash, Sha256};
+use trilith_types::names::{RootHash, Sha256};
 
 /// The folder of the updater's files.
 pub(crate) const FOLDER: &str = "/var/lib/trilith-update";

@@ -11,9 +11,9 @@ use tough::{
     ExpirationEnforcement, RepositoryLoader, Transport, TransportError, TransportErrorKind,
     TransportStream, async_trait,
 };
-use trilith_core::lifecycle::release::{Manifest, description};
-use trilith_core::types::names::{Sha256, hex, sha256_hex};
-use trilith_core::types::version::Version;
+use trilith_lifecycle::release::{Manifest, description};
+use trilith_types::names::{Sha256, hex, sha256_hex};
+use trilith_types::version::Version;
 use url::Url;
 
 use crate::memory::{self, settle};

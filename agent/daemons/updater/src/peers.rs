@@ -1,5 +1,5 @@
 //! Downloads parts of a release from other nodes, through this node's agent, which has the certificate for that.
-//! [`trilith_core::lifecycle::update::peers`] decides which node is asked for which range.
+//! [`trilith_lifecycle::update::peers`] decides which node is asked for which range.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -15,11 +15,11 @@ use serde::de::DeserializeOwned;
 use tokio::net::UnixStream;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
-use trilith_core::lifecycle::update::peers::{
+use trilith_lifecycle::update::peers::{
     self, Held, NODES, Neighbour, Node, Nodes, RELEASES, Run, Shared, Step, Want,
 };
-use trilith_core::types::names::{NodeId, RootHash};
-use trilith_core::types::subject::{Plan, Subject as _};
+use trilith_types::names::{NodeId, RootHash};
+use trilith_types::subject::{Plan, Subject as _};
 
 /// The agent's socket.
 pub(crate) const AGENT: &str = "/run/trilith/agent.sock";

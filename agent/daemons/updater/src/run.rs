@@ -1,4 +1,4 @@
-//! The main loop: observe → plan → apply → observe again, as [`trilith_core::lifecycle::update`] decides.
+//! The main loop: observe → plan → apply → observe again, as [`trilith_lifecycle::update`] decides.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -7,15 +7,15 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
 use nix::unistd;
-use trilith_core::lifecycle::release::Manifest;
-use trilith_core::lifecycle::update::{
+use trilith_disks::block::{self, Devices, News};
+use trilith_lifecycle::release::Manifest;
+use trilith_lifecycle::update::{
     FOLDER, Observed, Offer, Place, REQUEST, Request, Step, System, Update,
 };
-use trilith_core::types::backoff::Backoff;
-use trilith_core::types::problem::Problem;
-use trilith_core::types::status::update::{State, Trial};
-use trilith_core::types::subject::{Plan, Subject as _};
-use trilith_disks::block::{self, Devices, News};
+use trilith_types::backoff::Backoff;
+use trilith_types::problem::Problem;
+use trilith_types::status::update::{State, Trial};
+use trilith_types::subject::{Plan, Subject as _};
 
 use crate::Options;
 use crate::look::Machine;
@@ -174,7 +174,7 @@ fn tell(teller: &ProgressReporter, observed: &Observed, session: Option<&Session
         .zip(observed.running.as_ref())
         .and_then(|(disk, root)| disk.layout.version(disk.layout.slot_running(root)?));
     let systems = || disk.iter().flat_map(|disk| &disk.esp.systems);
-    let version = |file: &str| trilith_core::lifecycle::boot::Name::of(file)?.version();
+    let version = |file: &str| trilith_lifecycle::boot::Name::of(file)?.version();
     let staged = systems().find(|it| it.place == Place::Staged);
     // The boot loader ignores a file that is not a system, whatever its name.
     let tried = |it: &&System| it.place == Place::Boot && it.on_trial() && it.root.is_some();

@@ -16,7 +16,7 @@ use cms::cert::x509::der::asn1::OctetString;
 use cms::cert::x509::der::{Encode as _, Reader as _, SliceReader};
 use cms::content_info::ContentInfo;
 use cms::signed_data::{SignedData, SignerIdentifier};
-use trilith_core::lifecycle::efi::signatures::Database;
+use trilith_lifecycle::efi::signatures::Database;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer as _;
 

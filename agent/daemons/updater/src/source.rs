@@ -12,9 +12,9 @@ use reqwest::redirect::Policy;
 use reqwest::{Client, ClientBuilder, Response, StatusCode};
 use tokio::fs::File;
 use tokio::io::{AsyncReadExt as _, AsyncSeekExt as _};
-use trilith_core::lifecycle::update::source;
-use trilith_core::types::backoff::Backoff;
-use trilith_core::types::names;
+use trilith_lifecycle::update::source;
+use trilith_types::backoff::Backoff;
+use trilith_types::names;
 use url::Url;
 
 use crate::peers::AGENT;

@@ -5,8 +5,8 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
-use trilith_core::lifecycle::update::STATE;
-use trilith_core::types::status::update::{Progress, State};
+use trilith_lifecycle::update::STATE;
+use trilith_types::status::update::{Progress, State};
 
 /// Writes the state file and the journal when the state changes.
 pub(crate) struct ProgressReporter {

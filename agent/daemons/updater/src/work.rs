@@ -4,16 +4,16 @@ use std::cell::Cell;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
-use trilith_core::lifecycle::release::{Data, Manifest, description, formats};
-use trilith_core::lifecycle::slots::{Layout, Release, Slot};
-use trilith_core::lifecycle::update::{Disk, Observed, Offer, Place as Where, Step};
-use trilith_core::lifecycle::versions;
-use trilith_core::types::names::RootHash;
-use trilith_core::types::version::Version;
 use trilith_disks::block::{self, Device};
 use trilith_disks::efi::Variables;
 use trilith_disks::mounted::Way;
 use trilith_disks::{esp, exec, slot, table};
+use trilith_lifecycle::release::{Data, Manifest, description, formats};
+use trilith_lifecycle::slots::{Layout, Release, Slot};
+use trilith_lifecycle::update::{Disk, Observed, Offer, Place as Where, Step};
+use trilith_lifecycle::versions;
+use trilith_types::names::RootHash;
+use trilith_types::version::Version;
 
 use crate::fetch::{Fetch, Neighbours, Old, Place};
 use crate::look::{Machine, device};
@@ -183,7 +183,7 @@ impl Work<'_> {
     async fn part(
         &self,
         (root_hash, neighbours): (&RootHash, Option<Neighbours<'_>>),
-        (name, part): (&str, &trilith_core::lifecycle::release::Part),
+        (name, part): (&str, &trilith_lifecycle::release::Part),
         to: &Place,
         old: Option<&Old>,
     ) -> Result<()> {

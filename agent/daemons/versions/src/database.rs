@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use nix::sys::statvfs::statvfs;
-use trilith_core::lifecycle::versions::{HOLD, Installed, Major};
-use trilith_core::node::patroni::PERMIT;
-use trilith_core::node::render::patroni::{DATA, PROGRAMS};
-use trilith_core::node::services::owned::patroni::UNIT;
-use trilith_core::types::names::size;
 use trilith_disks::exec;
+use trilith_lifecycle::versions::{HOLD, Installed, Major};
+use trilith_node::patroni::PERMIT;
+use trilith_node::render::patroni::{DATA, PROGRAMS};
+use trilith_node::services::owned::patroni::UNIT;
+use trilith_types::names::size;
 
 use crate::remove;
 

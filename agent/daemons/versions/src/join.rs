@@ -6,13 +6,13 @@ use std::fs::{self, File};
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
-use trilith_core::config::secrets::ceph_key::KeyType;
-use trilith_core::lifecycle::versions::{
+use trilith_config::secrets::ceph_key::KeyType;
+use trilith_disks::exec;
+use trilith_lifecycle::versions::{
     CLUSTER_EXISTS, Major, STATE, State, UNDECIDED, of_monitors, to_join,
 };
-use trilith_core::node::ceph::pools::answer::Reply;
-use trilith_core::node::render::ceph::SHARED_KEY;
-use trilith_disks::exec;
+use trilith_node::ceph::pools::answer::Reply;
+use trilith_node::render::ceph::SHARED_KEY;
 
 use crate::{existing, links, read, record, remove, write};
 

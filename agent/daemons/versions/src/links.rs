@@ -5,10 +5,10 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
-use trilith_core::lifecycle::versions::{
+use trilith_lifecycle::versions::{
     CEPH_VERSION, Daemon, HOLD, Installed, LINKS, Major, OTHER_CEPH, Setup,
 };
-use trilith_core::node::render::patroni::{DATA, PROGRAMS};
+use trilith_node::render::patroni::{DATA, PROGRAMS};
 
 use crate::{database, remove};
 

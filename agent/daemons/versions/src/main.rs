@@ -1,5 +1,5 @@
 //! `trilith-versions`: selects the major versions of Ceph and Postgres that this node runs.
-//! [`trilith_core::lifecycle::versions`] decides.
+//! [`trilith_lifecycle::versions`] decides.
 
 mod database; // the databases of all versions
 mod join; // the version of Ceph for a node with a new /var
@@ -14,11 +14,9 @@ use anyhow::{Context as _, Result, anyhow};
 use clap::Parser;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use trilith_core::lifecycle::versions::{
-    Major, RECORD, REQUEST, STATE, Setup, State, Step, UNDECIDED,
-};
 use trilith_disks::exec;
 use trilith_disks::state::put;
+use trilith_lifecycle::versions::{Major, RECORD, REQUEST, STATE, Setup, State, Step, UNDECIDED};
 
 /// Select the major versions of Ceph and Postgres. systemd units call this program.
 #[derive(Parser)]

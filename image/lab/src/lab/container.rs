@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use nix::sched::{CloneFlags, setns};
-use trilith_core::config::cluster_file::Node;
-use trilith_core::types::status::{NodeStatus, State};
+use trilith_config::cluster_file::Node;
+use trilith_types::status::{NodeStatus, State};
 
 use super::plan::NodePlan;
 use super::{Lab, VAR, power};

@@ -7,11 +7,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
-use trilith_core::config::cluster_file::{
-    Config, LinkKind, NetworkName, NicChoice, Node, NodeNetwork,
-};
-use trilith_core::types::backups::Location;
-use trilith_core::types::names::IfName;
+use trilith_config::cluster_file::{Config, LinkKind, NetworkName, NicChoice, Node, NodeNetwork};
+use trilith_types::backups::Location;
+use trilith_types::names::IfName;
 
 use crate::cluster::peer_addresses;
 

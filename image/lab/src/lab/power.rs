@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use trilith_core::cluster::shutdown::UNIT;
+use trilith_protocol::shutdown::UNIT;
 
 use super::keeper::remove_group;
 use super::{CONSOLE, Lab, VAR};

@@ -8,8 +8,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
-use trilith_core::lifecycle::boot::{Name, Tries};
-use trilith_core::types::version::Version;
+use trilith_lifecycle::boot::{Name, Tries};
+use trilith_types::version::Version;
 
 use super::{Lab, VAR, node_folder, over_folder};
 

@@ -4,8 +4,8 @@ use std::net::UdpSocket;
 use std::thread;
 
 use anyhow::{Context as _, Result};
-use trilith_core::cluster::clock::ntp;
-use trilith_core::node::render::ports::NTP;
+use trilith_node::ports::NTP;
+use trilith_protocol::clock::ntp;
 
 /// Answers with the host's time until the process ends, which must be in the lab's own network.
 pub(super) fn start() -> Result<()> {

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
-use trilith_core::types::status::{NodeStatus, State};
+use trilith_types::status::{NodeStatus, State};
 
 use super::{PATIENCE, subject};
 use crate::lab::{Container, Lab};

@@ -11,11 +11,11 @@ use std::fmt;
 use anyhow::{Context as _, Result, anyhow, ensure};
 use serde::Serialize;
 use serde_yaml::{Mapping, Value};
-use trilith_core::config::cluster_file::{
+use trilith_config::cluster_file::{
     Config, DiskKind, DiskSelector, FailureDomain, LinkKind, NetworkName, NicChoice, Node, Osd,
     Transport,
 };
-use trilith_core::types::names::{ByteSize, IfName, NodeId};
+use trilith_types::names::{ByteSize, IfName, NodeId};
 
 /// A cluster file for the lab.
 #[derive(Debug)]
@@ -43,7 +43,7 @@ impl fmt::Display for Change {
 
 /// Creates the lab's cluster file. Returns an error if the cluster cannot be rehearsed.
 pub fn remap(text: &str) -> Result<Remapped> {
-    let config = trilith_core::config::cluster_file::load(text)
+    let config = trilith_config::cluster_file::load(text)
         .map_err(|problems| anyhow!("the cluster file has errors: {problems:#?}"))?;
     let count = config.coordinators.len();
     ensure!(
@@ -378,7 +378,7 @@ mod tests {
             }
             seen += 1;
             let remapped = remap(&fs::read_to_string(&path).unwrap()).unwrap();
-            let config = trilith_core::config::cluster_file::load(&remapped.file)
+            let config = trilith_config::cluster_file::load(&remapped.file)
                 .unwrap_or_else(|problems| panic!("{}: {problems:#?}", path.display()));
             Plan::wires(&config).unwrap_or_else(|error| panic!("{}: {error:#}", path.display()));
             let mut text = String::new();
@@ -406,8 +406,8 @@ mod tests {
         let keys: Vec<&str> = remapped.changes.iter().map(|change| change.keys.as_str()).collect();
         assert_eq!(keys, ["update.source, update.trust", "ssh.keys", "secrets"]);
         let (before, after) = (
-            trilith_core::config::cluster_file::load(&lab(|_| {})).unwrap(),
-            trilith_core::config::cluster_file::load(&remapped.file).unwrap(),
+            trilith_config::cluster_file::load(&lab(|_| {})).unwrap(),
+            trilith_config::cluster_file::load(&remapped.file).unwrap(),
         );
         assert_eq!(before.nodes, after.nodes);
         assert_eq!(before.networks, after.networks);
@@ -433,7 +433,7 @@ mod tests {
             file["ceph"]["failure_domain"] = "osd".into();
         });
         let remapped = remap(&file).unwrap();
-        let config = trilith_core::config::cluster_file::load(&remapped.file).unwrap();
+        let config = trilith_config::cluster_file::load(&remapped.file).unwrap();
         assert!(config.nodes.values().all(|node| node.osds.len() == 3), "{}", remapped.file);
     }
 }

@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use serde_json::json;
-use trilith_core::config::cluster_file::NetworkName;
-use trilith_core::types::version::Version;
+use trilith_config::cluster_file::NetworkName;
+use trilith_types::version::Version;
 
 use super::Order;
 use super::report::Restart;

@@ -5,7 +5,7 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use trilith_core::config::cluster_file::{Config, Role};
+use trilith_config::cluster_file::{Config, Role};
 
 /// The memory of one node in the lab, in MiB. Measured during rollouts: 660 for a coordinator without its OSD, 60 for
 /// another node, and 30 for an OSD with little data. The rest is for the page cache and for peaks.
@@ -73,7 +73,7 @@ mod tests {
     #[test]
     fn a_cluster_that_does_not_fit_is_refused_with_numbers() {
         let text = fs::read_to_string(artifact::cluster("lab.yaml")).unwrap();
-        let config = trilith_core::config::cluster_file::load(&text).unwrap();
+        let config = trilith_config::cluster_file::load(&text).unwrap();
         let needed = needed(&config);
         assert_eq!(needed, 3 * COORDINATOR + HYPERVISOR + 4 * OSD + BESIDE);
         assert!(check(&config, needed).is_ok());

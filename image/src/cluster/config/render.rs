@@ -3,8 +3,8 @@
 use std::fmt::Write as _;
 
 use anstyle::{AnsiColor, Style};
-use trilith_core::config::cluster_file::{Problem, Severity};
-use trilith_core::node::explain::{Explanation, Section};
+use trilith_config::cluster_file::{Problem, Severity};
+use trilith_node::explain::{Explanation, Section};
 
 const ERROR: Style = AnsiColor::Red.on_default().bold();
 const WARNING: Style = AnsiColor::Yellow.on_default().bold();

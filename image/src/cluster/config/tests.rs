@@ -7,9 +7,9 @@ mod speed; // checks 1,000 nodes within a time limit
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use trilith_core::config::cluster_file::{self, Checked};
-use trilith_core::node::explain::explain;
+use trilith_config::cluster_file::{self, Checked};
 use trilith_golden::{Case, compare, repository};
+use trilith_node::explain::explain;
 
 use super::{nodes, render};
 

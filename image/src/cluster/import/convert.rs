@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use anyhow::{Result, anyhow};
-use trilith_core::config::secrets::Secret;
-use trilith_core::types::names::{ClusterName, SecretName, SshKey};
+use trilith_config::secrets::Secret;
+use trilith_types::names::{ClusterName, SecretName, SshKey};
 
 use super::hosts::{Hosts, is_name};
 use super::left_out;

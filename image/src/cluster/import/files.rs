@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use trilith_core::config::cluster_file::decode;
+use trilith_config::cluster_file::decode;
 
 use super::convert::Inventory;
 use super::hosts::Hosts;

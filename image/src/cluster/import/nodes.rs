@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, anyhow};
-use trilith_core::config::secrets::Secret;
-use trilith_core::types::names::SecretName;
+use trilith_config::secrets::Secret;
+use trilith_types::names::SecretName;
 
 use super::convert::quoted;
 use super::left_out::BMC;

@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use trilith_core::config::cluster_file;
-use trilith_core::config::secrets::Secret;
+use trilith_config::cluster_file;
+use trilith_config::secrets::Secret;
 
 use super::convert::{Converted, Inventory, convert};
 use super::files;

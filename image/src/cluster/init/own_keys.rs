@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use nix::unistd::User;
-use trilith_core::types::names::SshKey;
+use trilith_types::names::SshKey;
 
 /// The files that `ssh` uses by default. Other keys in its folder may belong to other people or programs.
 /// Nodes take no ECDSA keys.

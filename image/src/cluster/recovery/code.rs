@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
-use trilith_core::config::recovery::Code;
+use trilith_config::recovery::Code;
 use zeroize::Zeroizing;
 
 use super::signing::note_missing;

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
-use trilith_core::config::cluster_file;
-use trilith_core::config::recovery::Code;
+use trilith_config::cluster_file;
+use trilith_config::recovery::Code;
 
 use super::signing::{OFFLINE, note_missing};
 use super::source::Source;

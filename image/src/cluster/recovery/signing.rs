@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, anyhow};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::{Deserialize, Serialize};
-use trilith_core::config::cluster_file::Config;
-use trilith_core::config::recovery::Code;
+use trilith_config::cluster_file::Config;
+use trilith_config::recovery::Code;
 use zeroize::Zeroizing;
 
 use super::{Recovery, decrypt};

@@ -9,10 +9,10 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use clap::Args;
 use futures_util::future::join_all;
 use reqwest::{Client, StatusCode};
-use trilith_core::config::recovery::{Code, PATH, holders};
-use trilith_core::config::{cluster_file, operators};
-use trilith_core::types::backups::REGION;
+use trilith_config::recovery::{Code, PATH, holders};
+use trilith_config::{cluster_file, operators};
 use trilith_repository::{Bucket, Folder, S3, Store, kits};
+use trilith_types::backups::REGION;
 
 use super::{Content, open};
 use crate::exit;

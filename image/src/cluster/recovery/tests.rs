@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use rustls::pki_types::PrivateKeyDer;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
-use trilith_core::config::cluster_file;
+use trilith_config::cluster_file;
 use trilith_repository::{Folder, Store as _};
 
 use super::source::{from_nodes, from_target};

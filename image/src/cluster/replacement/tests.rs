@@ -1,11 +1,11 @@
 //! Tests the secrets in the bundles of each step.
 
-use trilith_core::config::cluster_file;
-use trilith_core::config::secrets::ceph_key::KeyType;
-use trilith_core::config::secrets::certificate::Certificate;
-use trilith_core::config::secrets::needs::Needs;
-use trilith_core::config::secrets::redact::Redactor;
-use trilith_core::config::secrets::{NodeSecrets, check};
+use trilith_config::cluster_file;
+use trilith_config::secrets::ceph_key::KeyType;
+use trilith_config::secrets::certificate::Certificate;
+use trilith_config::secrets::needs::Needs;
+use trilith_config::secrets::redact::Redactor;
+use trilith_config::secrets::{NodeSecrets, check};
 
 use super::*;
 

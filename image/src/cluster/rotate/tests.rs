@@ -1,12 +1,13 @@
 use std::collections::BTreeSet;
 
 use time::OffsetDateTime;
-use trilith_core::config::bundle::{Bundle, Edition};
-use trilith_core::config::cluster_file::{self, Config};
-use trilith_core::config::secrets::certificate::Certificate;
-use trilith_core::config::secrets::sealing::Sealer;
-use trilith_core::config::secrets::services::{Entry, LibvirtUse};
-use trilith_core::types::names::NodeId;
+use trilith_config::bundle::Bundle;
+use trilith_config::cluster_file::{self, Config};
+use trilith_config::edition::Edition;
+use trilith_config::secrets::certificate::Certificate;
+use trilith_config::secrets::sealing::Sealer;
+use trilith_config::secrets::services::{Entry, LibvirtUse};
+use trilith_types::names::NodeId;
 
 use super::*;
 

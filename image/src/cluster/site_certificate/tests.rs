@@ -1,7 +1,7 @@
 use std::fs;
 
 use time::Duration;
-use trilith_core::config::secrets::needs::CertificateNames;
+use trilith_config::secrets::needs::CertificateNames;
 
 use super::*;
 use crate::cluster::authority::{self, Purpose};

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use trilith_core::config::cluster_file::{Config, Match, Node};
-use trilith_core::lifecycle::netboot::{Asking, Report, fingerprint};
-use trilith_core::node::identity::Machine;
-use trilith_core::types::names::{NodeId, NodeName};
+use trilith_config::cluster_file::{Config, Match, Node};
+use trilith_lifecycle::netboot::{Asking, Report, fingerprint};
+use trilith_node::identity::Machine;
+use trilith_types::names::{NodeId, NodeName};
 
 use super::Rule;
 

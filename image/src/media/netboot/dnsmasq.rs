@@ -6,8 +6,8 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::str::FromStr;
 
-use trilith_core::lifecycle::netboot::{VENDOR_CLASS, path};
-use trilith_core::types::architecture::Architecture;
+use trilith_lifecycle::netboot::{VENDOR_CLASS, path};
+use trilith_types::architecture::Architecture;
 
 use super::lan::Lan;
 

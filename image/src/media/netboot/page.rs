@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use trilith_core::lifecycle::netboot::fingerprint;
+use trilith_lifecycle::netboot::fingerprint;
 
 use super::desk::{Stage, Visit};
 use super::server::Ledger;
@@ -67,7 +67,7 @@ fn plain(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use trilith_core::lifecycle::netboot::Asking;
+    use trilith_lifecycle::netboot::Asking;
 
     use super::*;
 
@@ -75,7 +75,7 @@ mod tests {
     fn a_request_is_shown_with_its_server_and_the_keys_to_type() {
         let asking = Asking {
             key: "age1example".into(),
-            macs: vec![trilith_core::types::names::MacAddr([0x52, 0x54, 0, 0, 1, 0])],
+            macs: vec![trilith_types::names::MacAddr([0x52, 0x54, 0, 0, 1, 0])],
             serial: Some("S\u{1b}[2J1".into()),
             uuid: None,
         };

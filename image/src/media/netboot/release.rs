@@ -7,9 +7,9 @@ use anyhow::{Context as _, Result, ensure};
 use object::read::pe::PeFile64;
 use object::{Object as _, ObjectSection as _};
 use tempfile::TempDir;
-use trilith_core::lifecycle::netboot::{Manifest, SERVER, path};
-use trilith_core::types::names::Sha256;
-use trilith_core::types::version::Version;
+use trilith_lifecycle::netboot::{Manifest, SERVER, path};
+use trilith_types::names::Sha256;
+use trilith_types::version::Version;
 
 use super::signed::{self, Signed};
 use crate::build::root_hash;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
-use trilith_core::types::names::NodeId;
+use trilith_types::names::NodeId;
 
 use crate::output::write_private;
 

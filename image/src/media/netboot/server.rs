@@ -17,8 +17,8 @@ use futures_util::TryStreamExt as _;
 use tokio::net::TcpListener;
 use tokio::sync::Notify;
 use tower_http::services::ServeFile;
-use trilith_core::lifecycle::netboot::{Asking, Refusal, Report, fingerprint, path, proof};
-use trilith_core::types::names::NodeId;
+use trilith_lifecycle::netboot::{Asking, Refusal, Report, fingerprint, path, proof};
+use trilith_types::names::NodeId;
 use zeroize::Zeroizing;
 
 use super::desk::{Desk, Verdict};

@@ -9,9 +9,9 @@ use futures_util::TryStreamExt as _;
 use tempfile::TempDir;
 use tough::schema::Hashes;
 use tough::{ExpirationEnforcement, IntoVec as _, Repository, RepositoryLoader, TargetName};
-use trilith_core::lifecycle::release::{Manifest, Part};
-use trilith_core::types::names;
-use trilith_core::types::version::Version;
+use trilith_lifecycle::release::{Manifest, Part};
+use trilith_types::names;
+use trilith_types::version::Version;
 use url::Url;
 
 use crate::build::hex;

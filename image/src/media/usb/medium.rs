@@ -13,7 +13,7 @@ use gpt::disk::LogicalBlockSize;
 use gpt::mbr::ProtectiveMBR;
 use gpt::partition::Partition;
 use gpt::partition_types::{OperatingSystem, Type};
-use trilith_core::lifecycle::boot::{CONFIG_LABEL, CONFIG_TYPE};
+use trilith_lifecycle::boot::{CONFIG_LABEL, CONFIG_TYPE};
 use uuid::Uuid;
 
 use super::iso;

@@ -16,9 +16,9 @@ use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::{digest, hmac};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use trilith_core::config::cluster_file::Node;
-use trilith_core::config::sealed_bundle::Sealed;
-use trilith_core::types::names::EndorsementKey;
+use trilith_config::cluster_file::Node;
+use trilith_config::sealed_bundle::Sealed;
+use trilith_types::names::EndorsementKey;
 
 use crate::cluster::random;
 

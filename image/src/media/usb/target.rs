@@ -12,7 +12,7 @@ use gpt::GptConfig;
 use gpt::disk::LogicalBlockSize;
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use serde::Deserialize;
-use trilith_core::lifecycle::boot::CONFIG_LABEL;
+use trilith_lifecycle::boot::CONFIG_LABEL;
 
 use super::medium::{Content, Disk, Medium, Piece};
 use crate::progress::Progress;

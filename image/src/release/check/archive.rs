@@ -9,7 +9,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use tempfile::TempDir;
-use trilith_core::types::architecture::Architecture;
+use trilith_types::architecture::Architecture;
 
 use super::sources::{Index, Offer};
 use crate::build::{Debian, KEYRING, Tools, Variant};

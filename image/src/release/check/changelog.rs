@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use trilith_core::lifecycle::packages::compare;
+use trilith_lifecycle::packages::compare;
 
 /// The CVE names that each version mentions.
 #[derive(Debug)]

@@ -1,7 +1,7 @@
 //! Vulnerabilities that matter for a cluster, and that Debian may never fix. `docs/reference/security.md` describes them.
 
 use serde::Serialize;
-use trilith_core::lifecycle::packages::{Packages, compare};
+use trilith_lifecycle::packages::{Packages, compare};
 
 use super::changelog::Changelog;
 use super::sources::Source;

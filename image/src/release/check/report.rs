@@ -1,10 +1,10 @@
 //! The result of `trilith release check`. Its JSON is output that scripts rely on.
 
 use serde::Serialize;
-use trilith_core::lifecycle::packages::Packages;
-use trilith_core::lifecycle::update::fixes::Fixes;
-use trilith_core::node::diagnosis::table;
-use trilith_core::types::version::Version;
+use trilith_lifecycle::packages::Packages;
+use trilith_lifecycle::update::fixes::Fixes;
+use trilith_node::diagnosis::table;
+use trilith_types::version::Version;
 
 use super::changelog::Changelog;
 use super::known::{self, Known};

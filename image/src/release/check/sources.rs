@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use clap::ValueEnum as _;
 use serde::Serialize;
-use trilith_core::lifecycle::packages::{Packages, compare as order};
+use trilith_lifecycle::packages::{Packages, compare as order};
 
 use crate::build::{Debian, JDK, JRE, OMITS, ZOOKEEPER};
 use crate::release::package_list::is_backport;

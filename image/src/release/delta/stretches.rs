@@ -5,7 +5,7 @@ use std::io::Write as _;
 use std::ops::Range;
 
 use anyhow::{Context as _, Result};
-use trilith_core::lifecycle::release::{PIECE, REFERENCE};
+use trilith_lifecycle::release::{PIECE, REFERENCE};
 use zstd::zstd_safe::find_frame_compressed_size;
 
 use super::Part;
@@ -89,7 +89,7 @@ fn is_made_again(before: &Frame, frame: &Frame, system: &[u8]) -> Result<bool> {
         return Ok(false);
     }
     let mut encoder =
-        trilith_core::lifecycle::release::frames::encoder(Vec::new()).context("cannot compress")?;
+        trilith_lifecycle::release::frames::encoder(Vec::new()).context("cannot compress")?;
     encoder.write_all(&frame.content).context("cannot compress")?;
     Ok(encoder.finish().context("cannot compress")? == system[frame.lies.clone()])
 }

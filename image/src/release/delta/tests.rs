@@ -43,7 +43,7 @@ fn made(piece: &Piece, frame: &[u8], prefix: &[u8]) -> Vec<u8> {
 }
 
 fn packed(content: &[u8]) -> Vec<u8> {
-    let mut encoder = trilith_core::lifecycle::release::frames::encoder(Vec::new()).unwrap();
+    let mut encoder = trilith_lifecycle::release::frames::encoder(Vec::new()).unwrap();
     encoder.write_all(content).unwrap();
     encoder.finish().unwrap()
 }

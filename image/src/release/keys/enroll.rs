@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
 use clap::Args;
-use trilith_core::types::microsoft;
+use trilith_types::microsoft;
 
 use super::store::{Offline, Online};
 use super::{Folders, write_public};

@@ -11,7 +11,7 @@ use rcgen::{
     PublicKeyData, SignatureAlgorithm, SigningKey,
 };
 use time::{Duration, OffsetDateTime};
-use trilith_core::config::secrets::Secret;
+use trilith_config::secrets::Secret;
 
 use crate::cluster::KeyPair;
 

@@ -4,7 +4,7 @@ use anyhow::ensure;
 use clap::{Args, ValueEnum};
 use time::OffsetDateTime;
 use tough::schema::RoleType;
-use trilith_core::config::secrets::Secret;
+use trilith_config::secrets::Secret;
 
 use super::store::{Offline, Online};
 use super::tuf::Roots;

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use anyhow::{Context as _, anyhow};
 use clap::Args;
 use tough::schema::RoleType;
-use trilith_core::types::names::sha256_hex;
+use trilith_types::names::sha256_hex;
 
 use super::Folders;
 use super::tuf::Roots;

@@ -1,7 +1,7 @@
 //! The content of the two encrypted files of keys.
 
 use serde::{Deserialize, Serialize};
-use trilith_core::config::secrets::Secret;
+use trilith_config::secrets::Secret;
 
 use crate::cluster::KeyPair;
 use crate::cluster::vault::Kept;

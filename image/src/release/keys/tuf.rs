@@ -18,8 +18,8 @@ use tough::schema::decoded::{Decoded, Hex};
 use tough::schema::key::Key;
 use tough::schema::{KeyHolder, Role, RoleKeys, RoleType, Root, Signed};
 use tough::sign::Sign;
-use trilith_core::config::secrets::Secret;
-use trilith_core::types::names;
+use trilith_config::secrets::Secret;
+use trilith_types::names;
 use zeroize::Zeroizing;
 
 use super::store::{Offline, Online};

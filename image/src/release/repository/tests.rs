@@ -9,8 +9,8 @@ use std::thread;
 use futures_util::TryStreamExt as _;
 use tempfile::TempDir;
 use tough::RepositoryLoader;
-use trilith_core::config::cluster_file::Update;
-use trilith_core::config::secrets::Secret;
+use trilith_config::cluster_file::Update;
+use trilith_config::secrets::Secret;
 
 use super::*;
 use crate::cluster::KeyPair;

@@ -9,9 +9,9 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
-use trilith_core::cluster::vms::api::PORT;
-use trilith_core::config::cluster_file::{Config, Node};
-use trilith_core::config::operators;
+use trilith_cluster::vms::api::PORT;
+use trilith_config::cluster_file::{Config, Node};
+use trilith_config::operators;
 use trilith_http::listen::BUSY_HANDSHAKE;
 use url::{Host, Url};
 
@@ -138,7 +138,7 @@ pub(super) async fn dial(
 
 #[cfg(test)]
 mod tests {
-    use trilith_core::config::cluster_file::load;
+    use trilith_config::cluster_file::load;
 
     use super::*;
 

@@ -7,10 +7,10 @@ use clap::Args;
 use hyper::StatusCode;
 use hyper::header::HeaderValue;
 use tokio_rustls::TlsConnector;
-use trilith_core::cluster::vms::api::{NodeList, NodeView};
-use trilith_core::config::cluster_file::Config;
-use trilith_core::config::secrets::Secret;
-use trilith_core::types::names::{ClusterName, NodeName};
+use trilith_cluster::vms::api::{NodeList, NodeView};
+use trilith_config::cluster_file::Config;
+use trilith_config::secrets::Secret;
+use trilith_types::names::{ClusterName, NodeName};
 
 use super::{Api, Door, doors, has_code};
 use crate::cluster::{Access, Cluster, file, nodes};

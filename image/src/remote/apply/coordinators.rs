@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::Result;
-use trilith_core::cluster::apply::coordinators::{Coordinators, unfinished};
-use trilith_core::cluster::apply::unsettled;
-use trilith_core::config::cluster_file::Config;
-use trilith_core::node::frr::Frr;
-use trilith_core::node::zookeeper::ZooKeeper;
-use trilith_core::types::names::NodeId;
-use trilith_core::types::status::NodeStatus;
-use trilith_core::types::subject::Subject as _;
+use trilith_cluster::apply::coordinators::{Coordinators, unfinished};
+use trilith_cluster::apply::unsettled;
+use trilith_config::cluster_file::Config;
+use trilith_node::frr::Frr;
+use trilith_node::zookeeper::ZooKeeper;
+use trilith_types::names::NodeId;
+use trilith_types::status::NodeStatus;
+use trilith_types::subject::Subject as _;
 
 use super::nodes::{Present, each};
 use super::{Change, SETTLED};

@@ -1,8 +1,8 @@
 //! Keeps `dns.publish` in the cluster file until its records are gone. Without it, the cluster could not remove them.
 
 use anyhow::Result;
-use trilith_core::cluster::networks::api::NetworkList;
-use trilith_core::config::cluster_file::dns::Publish;
+use trilith_cluster::networks::api::NetworkList;
+use trilith_config::cluster_file::dns::Publish;
 
 use super::Change;
 use crate::remote::api::Api;

@@ -4,10 +4,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::Result;
 use hyper::Method;
-use trilith_core::cluster::apply::Difference;
-use trilith_core::cluster::fencing::{Availability, Hold, NewHold};
-use trilith_core::config::cluster_file::Config;
-use trilith_core::types::names::NodeId;
+use trilith_cluster::apply::Difference;
+use trilith_cluster::fencing::{Availability, Hold, NewHold};
+use trilith_config::cluster_file::Config;
+use trilith_types::names::NodeId;
 
 use super::{Change, DECIDED};
 use crate::exit;

@@ -6,13 +6,13 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
-use trilith_core::cluster::discover::{BUNDLE, Found, HOST, leftovers, table};
-use trilith_core::config::cluster_file::Config;
-use trilith_core::config::secrets::Secret;
-use trilith_core::lifecycle::install::REFUSED;
-use trilith_core::lifecycle::install::progress::{FAILED, is_complete};
-use trilith_core::types::names::NodeId;
-use trilith_core::types::status::NodeStatus;
+use trilith_config::cluster_file::Config;
+use trilith_config::secrets::Secret;
+use trilith_lifecycle::install::REFUSED;
+use trilith_lifecycle::install::progress::{FAILED, is_complete};
+use trilith_protocol::discover::{BUNDLE, Found, HOST, leftovers, table};
+use trilith_types::names::NodeId;
+use trilith_types::status::NodeStatus;
 
 use super::nodes::each;
 use crate::cluster::Unlocked;

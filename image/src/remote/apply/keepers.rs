@@ -4,9 +4,9 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use trilith_core::cluster::apply::Difference;
-use trilith_core::cluster::keepers::Keepers;
-use trilith_core::types::names::NodeId;
+use trilith_cluster::apply::Difference;
+use trilith_cluster::keepers::Keepers;
+use trilith_types::names::NodeId;
 
 use super::{Change, PERIOD};
 use crate::progress::Progress;

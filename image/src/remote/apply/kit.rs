@@ -1,9 +1,9 @@
 //! Gives running nodes a new recovery kit, for commands that change the operator's folder and no node.
 
 use anyhow::{Result, ensure};
-use trilith_core::cluster::apply::Difference;
-use trilith_core::cluster::vms::format::FOURTEENTH;
-use trilith_core::types::names::NodeId;
+use trilith_cluster::apply::Difference;
+use trilith_cluster::records::format::FOURTEENTH;
+use trilith_types::names::NodeId;
 
 use super::Change;
 use crate::cluster::{Cluster, Unlocked};

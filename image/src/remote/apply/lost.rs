@@ -5,7 +5,7 @@
 
 use anyhow::{Context as _, Result, ensure};
 use hyper::{Method, StatusCode};
-use trilith_core::cluster::access::endings::{ALL_OPERATORS, Dependent, DependentList};
+use trilith_cluster::access::endings::{ALL_OPERATORS, Dependent, DependentList};
 
 use super::{Change, Options, until};
 use crate::cluster::{Cluster, Unlocked};

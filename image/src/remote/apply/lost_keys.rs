@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use hyper::Method;
-use trilith_core::cluster::vms::api::{ViewState, VmList, VmView};
-use trilith_core::cluster::vms::seed::change::{ChangeSeed, LostKeys};
-use trilith_core::cluster::vms::templates::{Template, TemplateList, TemplateOptions};
-use trilith_core::types::names::{SshKey, VmName};
+use trilith_cluster::vms::api::{ViewState, VmList, VmView};
+use trilith_cluster::vms::seed::change::{ChangeSeed, LostKeys};
+use trilith_cluster::vms::templates::{Template, TemplateList, TemplateOptions};
+use trilith_types::names::{SshKey, VmName};
 
 use super::until;
 use crate::cluster::recovery::LOST_KEYS;

@@ -10,12 +10,13 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use hyper::StatusCode;
 use serde::de::DeserializeOwned;
-use trilith_core::cluster::apply::{Configuration, PATH};
-use trilith_core::config::cluster_file::{Config, Node, load_bundled};
-use trilith_core::config::operators;
-use trilith_core::config::secrets::Secret;
-use trilith_core::types::names::NodeId;
-use trilith_core::types::status::{NodeStatus, SubjectStatus};
+use trilith_cluster::apply::Configuration;
+use trilith_config::cluster_file::{Config, Node, load_bundled};
+use trilith_config::operators;
+use trilith_config::secrets::Secret;
+use trilith_protocol::configuration::PATH;
+use trilith_types::names::NodeId;
+use trilith_types::status::{NodeStatus, SubjectStatus};
 
 use crate::remote::node::agent::{Agent, Refusal};
 
@@ -181,7 +182,7 @@ pub(super) fn then<T: Send, R: Send>(
 
 #[cfg(test)]
 mod tests {
-    use trilith_core::types::status::{Faults, State};
+    use trilith_types::status::{Faults, State};
 
     use super::*;
 

@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, anyhow};
-use trilith_core::cluster::apply::pending::PATH;
-use trilith_core::config::pending_bundle::PendingBundle;
-use trilith_core::config::secrets::Secret;
-use trilith_core::types::names::NodeId;
+use trilith_cluster::apply::pending::PATH;
+use trilith_config::pending_bundle::PendingBundle;
+use trilith_config::secrets::Secret;
+use trilith_types::names::NodeId;
 
 use super::Change;
 use super::nodes::{Way, each};

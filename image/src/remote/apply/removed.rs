@@ -1,9 +1,9 @@
 //! Checks that no VM depends on a node that leaves the cluster file.
 
-use trilith_core::cluster::apply::{Alive, stranded};
-use trilith_core::cluster::vms::api::VmList;
-use trilith_core::config::cluster_file::Config;
-use trilith_core::config::secrets::Secret;
+use trilith_cluster::apply::{Alive, stranded};
+use trilith_cluster::vms::api::VmList;
+use trilith_config::cluster_file::Config;
+use trilith_config::secrets::Secret;
 
 use crate::cluster::Cluster;
 use crate::exit;

@@ -9,14 +9,15 @@ use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
-use trilith_core::cluster::apply::replacement::{obstacle, unready};
-use trilith_core::cluster::apply::{Alive, Configuration, Offer, PATH, losses};
-use trilith_core::config::secrets::ceph_key::KeyTypes;
-use trilith_core::node::ceph::keys::Keys;
-use trilith_core::node::services::Services;
-use trilith_core::types::names::NodeId;
-use trilith_core::types::status::NodeStatus;
-use trilith_core::types::subject::Subject as _;
+use trilith_cluster::apply::replacement::{obstacle, unready};
+use trilith_cluster::apply::{Alive, Configuration, losses};
+use trilith_config::secrets::ceph_key::KeyTypes;
+use trilith_node::ceph::keys::Keys;
+use trilith_node::services::Services;
+use trilith_protocol::configuration::{Offer, PATH};
+use trilith_types::names::NodeId;
+use trilith_types::status::NodeStatus;
+use trilith_types::subject::Subject as _;
 
 use super::backup_key::BackupKey;
 use super::nodes::{Way, each};

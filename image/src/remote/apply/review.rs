@@ -6,10 +6,10 @@ use std::fmt::Write as _;
 use anyhow::Result;
 use serde::Serialize;
 use serde_json::{Value, json};
-use trilith_core::cluster::apply::Stage;
-use trilith_core::cluster::apply::losses::{self, Loss};
-use trilith_core::config::cluster_file::changes::{self, ChangedKey, File};
-use trilith_core::types::names::NodeId;
+use trilith_cluster::apply::Stage;
+use trilith_cluster::apply::losses::{self, Loss};
+use trilith_config::cluster_file::changes::{self, ChangedKey, File};
+use trilith_types::names::NodeId;
 
 use super::Change;
 use super::install::NewServers;
@@ -187,7 +187,7 @@ fn section(title: &str, lines: &BTreeSet<impl ToString>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use trilith_core::config::cluster_file::load;
+    use trilith_config::cluster_file::load;
 
     use super::*;
 

@@ -5,9 +5,9 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
-use trilith_core::cluster::apply::coordinators::copied;
-use trilith_core::types::names::NodeId;
-use trilith_core::types::status::NodeStatus;
+use trilith_cluster::apply::coordinators::copied;
+use trilith_types::names::NodeId;
+use trilith_types::status::NodeStatus;
 
 use super::{Change, PERIOD};
 

@@ -7,11 +7,12 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use clap::Args;
 use hyper::Method;
 use serde_json::json;
-use trilith_core::cluster::apply::coordinators::{Coordinators, with_coordinators};
-use trilith_core::cluster::apply::{Alive, Offer, survival};
-use trilith_core::cluster::fencing::{Availability, NEVER_REPORTED};
-use trilith_core::config::secrets::Secret;
-use trilith_core::types::names::NodeId;
+use trilith_cluster::apply::coordinators::{Coordinators, with_coordinators};
+use trilith_cluster::apply::{Alive, survival};
+use trilith_cluster::fencing::{Availability, NEVER_REPORTED};
+use trilith_config::secrets::Secret;
+use trilith_protocol::configuration::Offer;
+use trilith_types::names::NodeId;
 
 use super::review::OUTDATED;
 use super::{Change, until};

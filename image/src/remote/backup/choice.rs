@@ -2,8 +2,8 @@
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
-use trilith_core::cluster::backups::{Backup, BackupId};
-use trilith_core::types::names::size;
+use trilith_cluster::backups::{Backup, BackupId};
+use trilith_types::names::size;
 
 use crate::remote::api::time;
 use crate::remote::show;

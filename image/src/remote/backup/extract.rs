@@ -5,9 +5,9 @@ use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
-use trilith_core::types::names::size;
-use trilith_core::types::vms::volumes;
 use trilith_repository::{Fault, Repository, SECTOR, Seal, is_empty};
+use trilith_types::names::size;
+use trilith_types::vms::volumes;
 
 use crate::{exit, output};
 

@@ -2,10 +2,10 @@
 
 use anyhow::{Context as _, Result};
 use clap::Args;
-use trilith_core::cluster::backups::api::JobList;
-use trilith_core::cluster::backups::jobs::JobView;
-use trilith_core::cluster::vms::tasks::TaskState;
-use trilith_core::types::names::{BackupName, size};
+use trilith_cluster::backups::api::JobList;
+use trilith_cluster::backups::jobs::JobView;
+use trilith_cluster::vms::tasks::TaskState;
+use trilith_types::names::{BackupName, size};
 
 use super::Work;
 use crate::exit::{self, Exit};

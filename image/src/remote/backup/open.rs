@@ -7,9 +7,9 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, Result, ensure};
 use clap::{Args, Subcommand};
-use trilith_core::types::backups::REGION;
-use trilith_core::types::names::{BadValue, UtcTime, size};
 use trilith_repository::{Bucket, Folder, Meter, Repository, S3, Seal, Store};
+use trilith_types::backups::REGION;
+use trilith_types::names::{BadValue, UtcTime, size};
 
 use super::disk::Disk;
 use super::{Choice, extract, mount, table};

@@ -3,11 +3,11 @@
 use anyhow::{Context as _, Result};
 use clap::Args;
 use hyper::Method;
-use trilith_core::cluster::backups::api::{RestoreBackup, RestoreDisk, RestoredState, path};
-use trilith_core::cluster::backups::jobs::JobView;
-use trilith_core::cluster::backups::{BackupId, STATE};
-use trilith_core::types::names::{VmName, VolumeName};
-use trilith_core::types::vms::Power;
+use trilith_cluster::backups::api::{RestoreBackup, RestoreDisk, RestoredState, path};
+use trilith_cluster::backups::jobs::JobView;
+use trilith_cluster::backups::{BackupId, STATE};
+use trilith_types::names::{VmName, VolumeName};
+use trilith_types::vms::Power;
 
 use super::{Choice, Work, list};
 use crate::exit::{self, Exit};

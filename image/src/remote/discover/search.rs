@@ -10,8 +10,8 @@ use nix::ifaddrs::getifaddrs;
 use nix::net::if_::{InterfaceFlags, if_nametoindex};
 use tokio::task::JoinSet;
 use tokio_rustls::TlsConnector;
-use trilith_core::cluster::discover::{ANSWER, Found, GROUP, HOST, PORT, QUESTION, SERVER, Server};
-use trilith_core::config::secrets::Secret;
+use trilith_config::secrets::Secret;
+use trilith_protocol::discover::{ANSWER, Found, GROUP, HOST, PORT, QUESTION, SERVER, Server};
 
 use crate::exit;
 use crate::remote::node::agent;

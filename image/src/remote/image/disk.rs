@@ -10,7 +10,7 @@ pub(crate) mod vmdk; // descriptors
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use trilith_core::cluster::vms::image_file::Kind;
+use trilith_cluster::vms::image_file::Kind;
 
 use super::part::{Part, Scratch};
 use crate::progress::Progress;

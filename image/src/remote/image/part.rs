@@ -11,7 +11,7 @@ use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context as _, Result};
 use tempfile::TempDir;
-use trilith_core::cluster::vms::image_file::Kind;
+use trilith_cluster::vms::image_file::Kind;
 
 use crate::output::large::write_sparse;
 

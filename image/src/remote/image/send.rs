@@ -15,7 +15,7 @@ use hyper::body::{Bytes, Frame};
 use nix::errno::Errno;
 use nix::unistd::{Whence, lseek};
 use serde::de::DeserializeOwned;
-use trilith_core::cluster::vms::extents::{self, BLOCK, LONGEST};
+use trilith_protocol::volumes::extents::{self, BLOCK, LONGEST};
 
 use super::disk::Disk;
 use super::part::Part;

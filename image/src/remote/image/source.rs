@@ -205,7 +205,7 @@ fn digest<const DIGITS: usize>(text: &str) -> Result<String, String> {
 #[cfg(test)]
 mod tests {
     use http_body_util::BodyExt as _;
-    use trilith_core::types::names::sha256_hex;
+    use trilith_types::names::sha256_hex;
 
     use super::*;
 

@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail, ensure};
 use hyper::{Method, StatusCode};
 use serde::Deserialize;
-use trilith_core::cluster::access::login_codes::{AskLogin, LoginCode};
-use trilith_core::cluster::access::oidc::Offer;
-use trilith_core::cluster::access::people::api::{SignInRequest, SignedIn};
-use trilith_core::config::secrets::Secret;
-use trilith_core::types::names::hex;
+use trilith_cluster::access::login_codes::{AskLogin, LoginCode};
+use trilith_cluster::access::oidc::Offer;
+use trilith_cluster::access::people::api::{SignInRequest, SignedIn};
+use trilith_config::secrets::Secret;
+use trilith_types::names::hex;
 
 use crate::cluster::make::random;
 use crate::remote::api::{Api, Refusal, time};

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
-use trilith_core::config::secrets::Secret;
-use trilith_core::types::names::{BadValue, ClusterName};
+use trilith_config::secrets::Secret;
+use trilith_types::names::{BadValue, ClusterName};
 
 use crate::cluster::{config, file};
 use crate::{exit, output};

@@ -16,8 +16,8 @@ use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
 };
 use tokio_rustls::TlsConnector;
-use trilith_core::config::secrets::Secret;
-use trilith_core::types::names::{Fingerprint, hex, sha256_bytes};
+use trilith_config::secrets::Secret;
+use trilith_types::names::{Fingerprint, hex, sha256_bytes};
 
 use crate::remote::api::Api;
 use crate::terminal::confirmed;

@@ -5,10 +5,10 @@ use clap::{Args, Subcommand};
 use hyper::Method;
 use ipnet::IpNet;
 use serde_json::{from_value, json};
-use trilith_core::cluster::networks::api::NewAclRule;
-use trilith_core::types::names::NetName;
-use trilith_core::types::networks::acl::{AclRule, prefix};
-use trilith_core::types::networks::rules::Protocol;
+use trilith_cluster::networks::api::NewAclRule;
+use trilith_types::names::NetName;
+use trilith_types::networks::acl::{AclRule, prefix};
+use trilith_types::networks::rules::Protocol;
 
 use super::{NETWORKS, full, name};
 use crate::exit::Exit;

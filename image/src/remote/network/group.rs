@@ -3,10 +3,10 @@
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use hyper::Method;
-use trilith_core::cluster::networks::api::{GroupList, GroupRules};
-use trilith_core::types::names::{BadValue, NetName};
-use trilith_core::types::networks::Group;
-use trilith_core::types::networks::rules::{Protocol, Rule};
+use trilith_cluster::networks::api::{GroupList, GroupRules};
+use trilith_types::names::{BadValue, NetName};
+use trilith_types::networks::Group;
+use trilith_types::networks::rules::{Protocol, Rule};
 
 use super::{Delete, One, joined, name, path};
 use crate::exit::Exit;

@@ -5,9 +5,9 @@ use std::num::NonZeroUsize;
 
 use anyhow::{Context as _, Result};
 use clap::{ArgGroup, Args, Subcommand};
-use trilith_core::cluster::networks::api::{PortList, PortView};
-use trilith_core::cluster::vms::api::VmView;
-use trilith_core::types::names::{NetName, VmName};
+use trilith_cluster::networks::api::{PortList, PortView};
+use trilith_cluster::vms::api::VmView;
+use trilith_types::names::{NetName, VmName};
 
 use super::{joined, name, vm};
 use crate::exit::Exit;

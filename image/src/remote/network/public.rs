@@ -5,9 +5,9 @@ use std::net::IpAddr;
 use anyhow::Result;
 use clap::{ArgGroup, Args, Subcommand};
 use hyper::Method;
-use trilith_core::cluster::networks::api::{NewPublic, PublicList, PublicView};
-use trilith_core::types::names::{NetName, VmName};
-use trilith_core::types::networks::{Service, Target, Transport};
+use trilith_cluster::networks::api::{NewPublic, PublicList, PublicView};
+use trilith_types::names::{NetName, VmName};
+use trilith_types::networks::{Service, Target, Transport};
 
 use super::{Delete, One, joined, name, path, vm};
 use crate::exit::Exit;

@@ -5,8 +5,8 @@ use std::net::IpAddr;
 use anyhow::Result;
 use clap::Args;
 use hyper::Method;
-use trilith_core::types::names::MacAddr;
-use trilith_core::types::networks::Reservation;
+use trilith_types::names::MacAddr;
+use trilith_types::networks::Reservation;
 
 use super::{NETWORKS, One, full};
 use crate::exit::Exit;

@@ -2,8 +2,8 @@
 
 use anyhow::Result;
 use clap::Subcommand;
-use trilith_core::cluster::networks::api::TenantList;
-use trilith_core::types::networks::Tenant;
+use trilith_cluster::networks::api::TenantList;
+use trilith_types::networks::Tenant;
 
 use super::{One, delete, path};
 use crate::exit::Exit;

@@ -24,8 +24,8 @@ use tokio::runtime::Runtime;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
-use trilith_core::config::operators::PORT;
-use trilith_core::config::secrets::Secret;
+use trilith_config::operators::PORT;
+use trilith_config::secrets::Secret;
 use trilith_http::listen::BUSY_HANDSHAKE;
 
 use crate::remote::token::file::token;

@@ -3,9 +3,9 @@
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use hyper::Method;
-use trilith_core::cluster::vms::api::{NodeList, NodeView};
-use trilith_core::cluster::vms::cpus::AcceptCpu;
-use trilith_core::types::names::NodeName;
+use trilith_cluster::vms::api::{NodeList, NodeView};
+use trilith_cluster::vms::cpus::AcceptCpu;
+use trilith_types::names::NodeName;
 
 use crate::exit::{self, Exit};
 use crate::remote::api::Api;

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use clap::{Args, Subcommand};
-use trilith_core::node::ceph::osds::command::{Answer, Command, PATH, Verb};
+use trilith_node::ceph::osds::command::{Answer, Command, PATH, Verb};
 
 use super::agent::Agent;
 use crate::cluster::config;

@@ -4,8 +4,8 @@ use anyhow::Result;
 use clap::Args;
 use hyper::Method;
 use serde_json::json;
-use trilith_core::cluster::vms::api::{DrainNode, NodeView, VmList};
-use trilith_core::types::names::NodeName;
+use trilith_cluster::vms::api::{DrainNode, NodeView, VmList};
+use trilith_types::names::NodeName;
 
 use crate::exit::{self, Exit};
 use crate::remote::api::Api;

@@ -5,9 +5,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, anyhow, ensure};
 use clap::Args;
 use hyper::StatusCode;
-use trilith_core::cluster::rollout::GONE;
-use trilith_core::cluster::shutdown::{Action, Command, PATH, UNIT};
-use trilith_core::node::diagnosis::journal::Line;
+use trilith_cluster::rollout::GONE;
+use trilith_cluster::shutdown::{Action, Command, PATH};
+use trilith_node::diagnosis::journal::Line;
+use trilith_protocol::shutdown::UNIT;
 
 use super::agent::{Agent, Refusal};
 

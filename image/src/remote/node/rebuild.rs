@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use clap::Args;
-use trilith_core::node::ceph::rebuild::{Order, PATH, Progress};
+use trilith_node::ceph::rebuild::{Order, PATH, Progress};
 
 use super::agent::Agent;
 use crate::cluster::config;

@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use anyhow::{Context as _, Result};
-use trilith_core::node::diagnosis::PARTS;
-use trilith_core::node::diagnosis::disks::{self, Disk};
-use trilith_core::node::diagnosis::net::Net;
-use trilith_core::types::utc;
+use trilith_node::diagnosis::PARTS;
+use trilith_node::diagnosis::disks::{self, Disk};
+use trilith_node::diagnosis::net::Net;
+use trilith_types::utc;
 
 use super::agent::Agent;
 use crate::cluster::{Cluster, vault};

@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use hyper::Method;
-use trilith_core::cluster::networks::api::NetworkList;
-use trilith_core::types::names::VmName;
-use trilith_core::types::vms::Nic;
+use trilith_cluster::networks::api::NetworkList;
 use trilith_pvc::backup::{Backup, FILES};
 use trilith_pvc::domain::Domain;
 use trilith_pvc::imports::{Import, ImportList, PATH, Round};
 use trilith_pvc::names::Names;
+use trilith_types::names::VmName;
+use trilith_types::vms::Nic;
 use uuid::Uuid;
 
 use super::End;

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
-use trilith_core::types::version::Version;
+use trilith_types::version::Version;
 
 /// A release on this machine.
 #[derive(Debug, PartialEq)]

@@ -1,7 +1,7 @@
 //! Waits for the steps of a replica, and prints their progress.
 
 use anyhow::{Result, bail};
-use trilith_core::cluster::replicas::api::ReplicaView;
+use trilith_cluster::replicas::api::ReplicaView;
 
 use super::{REPLICAS, text};
 use crate::progress::Progress;

@@ -3,13 +3,13 @@
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use hyper::Method;
-use trilith_core::cluster::replicas::api::ReplicaState::{Demoting, Moving, Promoting, Standby};
-use trilith_core::cluster::replicas::api::{
+use trilith_cluster::replicas::api::ReplicaState::{Demoting, Moving, Promoting, Standby};
+use trilith_cluster::replicas::api::{
     DemoteReplica, DrillReplica, MoveReplica, PromoteReplica, ReplicaList, ReplicaView,
 };
-use trilith_core::cluster::replicas::promotion::{DRILL, copy_name};
-use trilith_core::types::names::VmName;
-use trilith_core::types::status::text::span;
+use trilith_cluster::replicas::promotion::{DRILL, copy_name};
+use trilith_types::names::VmName;
+use trilith_types::status::text::span;
 
 use super::{One, REPLICAS, agree, post, seconds, text};
 use crate::exit::{self, Exit};

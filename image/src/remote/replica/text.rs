@@ -1,8 +1,8 @@
 //! Replicas as text.
 
-use trilith_core::cluster::replicas::api::ReplicaView;
-use trilith_core::types::names::size;
-use trilith_core::types::status::text::span;
+use trilith_cluster::replicas::api::ReplicaView;
+use trilith_types::names::size;
+use trilith_types::status::text::span;
 
 use crate::remote::api::time;
 use crate::remote::show;

@@ -9,14 +9,14 @@
 
 use anyhow::{Context as _, Result, ensure};
 use hyper::Method;
-use trilith_core::cluster::backups::api::{BackupList, JobList, path};
-use trilith_core::cluster::backups::jobs::JobView;
-use trilith_core::cluster::backups::{Backup, BackupId};
-use trilith_core::cluster::selftest::{Check, Fault, Line, Outcome, Reason, guest};
-use trilith_core::cluster::vms::Image;
-use trilith_core::cluster::vms::api::{ImageList, ViewState, VmList, VmView};
-use trilith_core::cluster::vms::tasks::TaskState;
-use trilith_core::types::names::sha256_hex;
+use trilith_cluster::backups::api::{BackupList, JobList, path};
+use trilith_cluster::backups::jobs::JobView;
+use trilith_cluster::backups::{Backup, BackupId};
+use trilith_cluster::selftest::{Check, Fault, Line, Outcome, Reason, guest};
+use trilith_cluster::vms::Image;
+use trilith_cluster::vms::api::{ImageList, ViewState, VmList, VmView};
+use trilith_cluster::vms::tasks::TaskState;
+use trilith_types::names::sha256_hex;
 
 use super::patience::Subject;
 use super::report::Report;

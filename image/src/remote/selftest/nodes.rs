@@ -6,12 +6,12 @@ use anyhow::{Context as _, Result};
 use hyper::StatusCode;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use trilith_core::cluster::selftest::probes::{HOST, Host, LINKS, Link, OSD, Writes, link_lines};
-use trilith_core::cluster::selftest::{Check, Fault, Line, Outcome, Reason};
-use trilith_core::config::cluster_file::{Config, Node};
-use trilith_core::config::operators;
-use trilith_core::config::secrets::Secret;
-use trilith_core::types::names::NodeId;
+use trilith_cluster::selftest::probes::{HOST, Host, LINKS, Link, OSD, Writes, link_lines};
+use trilith_cluster::selftest::{Check, Fault, Line, Outcome, Reason};
+use trilith_config::cluster_file::{Config, Node};
+use trilith_config::operators;
+use trilith_config::secrets::Secret;
+use trilith_types::names::NodeId;
 
 use super::is_interrupted;
 use super::report::Report;

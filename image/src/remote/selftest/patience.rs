@@ -10,9 +10,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::Result;
-use trilith_core::cluster::backups::api::JobList;
-use trilith_core::cluster::backups::jobs::{JobView, VERIFY};
-use trilith_core::cluster::vms::api::{VmList, VmView};
+use trilith_cluster::backups::api::JobList;
+use trilith_cluster::backups::jobs::{JobView, VERIFY};
+use trilith_cluster::vms::api::{VmList, VmView};
 
 use super::is_interrupted;
 use crate::exit;
@@ -147,7 +147,7 @@ fn of_rollback(vm: &VmView) -> Option<Ahead> {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
-    use trilith_core::cluster::backups::jobs::{Job, Work};
+    use trilith_cluster::backups::jobs::{Job, Work};
 
     use super::*;
 

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
-use trilith_core::cluster::selftest::{Check, Line, Outcome, Reason};
-use trilith_core::config::cluster_file::Config;
-use trilith_core::node::diagnosis::table;
-use trilith_core::types::names::NodeId;
+use trilith_cluster::selftest::{Check, Line, Outcome, Reason};
+use trilith_config::cluster_file::Config;
+use trilith_node::diagnosis::table;
+use trilith_types::names::NodeId;
 
 use super::is_interrupted;
 use crate::progress::Progress;
@@ -113,8 +113,8 @@ impl Report {
 
 #[cfg(test)]
 mod tests {
-    use trilith_core::cluster::selftest::Fault;
-    use trilith_core::config::cluster_file::load;
+    use trilith_cluster::selftest::Fault;
+    use trilith_config::cluster_file::load;
 
     use super::*;
 

@@ -4,11 +4,11 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use hyper::Method;
-use trilith_core::cluster::alerts::api::Deliveries;
-use trilith_core::cluster::backups::api::BackupList;
-use trilith_core::cluster::selftest::probes::{POWER, Power};
-use trilith_core::cluster::selftest::{Check, Fault, Line, Outcome, Reason, guest};
-use trilith_core::config::cluster_file::Node;
+use trilith_cluster::alerts::api::Deliveries;
+use trilith_cluster::backups::api::BackupList;
+use trilith_cluster::selftest::probes::{POWER, Power};
+use trilith_cluster::selftest::{Check, Fault, Line, Outcome, Reason, guest};
+use trilith_config::cluster_file::Node;
 
 use super::nodes::{Access, ask};
 use super::report::Report;

@@ -5,8 +5,8 @@ use anyhow::{Result, anyhow};
 use pem_rfc7468::LineEnding;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
-use trilith_core::cluster::access::tokens::PREFIX;
-use trilith_core::config::secrets::Secret;
+use trilith_cluster::access::tokens::PREFIX;
+use trilith_config::secrets::Secret;
 
 /// Returns the token in a file. `None`: it is the file of an operator certificate.
 pub(crate) fn token(file: &Secret) -> Option<&str> {

@@ -1,9 +1,9 @@
 //! `trilith upgrade --major`: upgrades Ceph or Postgres to the newer of the two major versions in the running release.
 
 use anyhow::Result;
-use trilith_core::cluster::rollout::View;
-use trilith_core::cluster::rollout::majors::command::{Command, PATH, available, command};
-use trilith_core::cluster::rollout::majors::{Progress, Service, plan, progress};
+use trilith_cluster::rollout::View;
+use trilith_cluster::rollout::majors::command::{Command, PATH, available, command};
+use trilith_cluster::rollout::majors::{Progress, Service, plan, progress};
 
 use super::{Options, Way, What};
 use crate::cluster::config;

@@ -22,8 +22,8 @@ pub(super) fn text(changed: &[(String, String)]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use trilith_core::cluster::rollout::Next;
-    use trilith_core::types::problem::Problem;
+    use trilith_cluster::rollout::Next;
+    use trilith_types::problem::Problem;
 
     use super::*;
 

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, anyhow};
 use hyper::StatusCode;
-use trilith_core::cluster::apply::{Configuration, PATH};
-use trilith_core::cluster::rollout::{View, oldest};
-use trilith_core::types::names::NodeId;
+use trilith_cluster::apply::Configuration;
+use trilith_cluster::rollout::{View, oldest};
+use trilith_protocol::configuration::PATH;
+use trilith_types::names::NodeId;
 
 use super::Way;
 use crate::exit;

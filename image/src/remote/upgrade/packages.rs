@@ -4,11 +4,11 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use anyhow::Result;
-use trilith_core::cluster::rollout::View;
-use trilith_core::cluster::rollout::majors::plan;
-use trilith_core::lifecycle::packages::Packages;
-use trilith_core::lifecycle::release::formats;
-use trilith_core::types::version::Version;
+use trilith_cluster::rollout::View;
+use trilith_cluster::rollout::majors::plan;
+use trilith_lifecycle::packages::Packages;
+use trilith_lifecycle::release::formats;
+use trilith_types::version::Version;
 
 use crate::release::package_list::{debian, read};
 

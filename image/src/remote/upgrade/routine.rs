@@ -9,16 +9,16 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use clap::{Args, value_parser};
-use trilith_core::cluster::rollout::View;
-use trilith_core::cluster::rollout::command::Command;
-use trilith_core::config::cluster_file::Update;
-use trilith_core::config::operators::{self, Right};
-use trilith_core::config::secrets::Secret;
-use trilith_core::lifecycle::packages::Packages;
-use trilith_core::lifecycle::update::fixes::Fixes;
-use trilith_core::lifecycle::update::source::TIMESTAMP;
-use trilith_core::types::names::{NodeId, Source};
-use trilith_core::types::version::Version;
+use trilith_cluster::rollout::View;
+use trilith_cluster::rollout::command::Command;
+use trilith_config::cluster_file::Update;
+use trilith_config::operators::{self, Right};
+use trilith_config::secrets::Secret;
+use trilith_lifecycle::packages::Packages;
+use trilith_lifecycle::update::fixes::Fixes;
+use trilith_lifecycle::update::source::TIMESTAMP;
+use trilith_types::names::{NodeId, Source};
+use trilith_types::version::Version;
 
 use self::plan::{Course, Facts};
 use super::upload::{Upload, recover};

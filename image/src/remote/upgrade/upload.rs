@@ -7,10 +7,10 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use hyper::StatusCode;
-use trilith_core::cluster::rollout::{RequestState, View};
-use trilith_core::lifecycle::update::source::{Listing, Missing, PATH, PIECE, TIMESTAMP};
-use trilith_core::types::names::{NodeId, Source};
-use trilith_core::types::version::Version;
+use trilith_cluster::rollout::{RequestState, View};
+use trilith_lifecycle::update::source::{Listing, Missing, PATH, PIECE, TIMESTAMP};
+use trilith_types::names::{NodeId, Source};
+use trilith_types::version::Version;
 
 use super::way::Way;
 use crate::exit;

@@ -6,14 +6,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use tokio::time::error::Elapsed;
-use trilith_core::cluster::rollout::View;
-use trilith_core::config::cluster_file::Node;
-use trilith_core::config::operators;
-use trilith_core::config::secrets::Secret;
-use trilith_core::lifecycle::release::description::{self, Description};
-use trilith_core::node::render::rollout::settings::PATH;
-use trilith_core::types::names::NodeName;
-use trilith_core::types::version::Version;
+use trilith_cluster::rollout::View;
+use trilith_config::cluster_file::Node;
+use trilith_config::operators;
+use trilith_config::secrets::Secret;
+use trilith_lifecycle::release::description::{self, Description};
+use trilith_node::render::rollout::settings::PATH;
+use trilith_types::names::NodeName;
+use trilith_types::version::Version;
 
 use crate::cluster::Cluster;
 use crate::exit::{self, Exit};

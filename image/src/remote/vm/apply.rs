@@ -16,8 +16,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
 use clap::Args;
-use trilith_core::config::cluster_file::Problem;
-use trilith_core::types::names::{BadValue, LabelValue};
+use trilith_config::cluster_file::Problem;
+use trilith_types::names::{BadValue, LabelValue};
 
 use super::{files, user_data};
 use crate::cluster::config;

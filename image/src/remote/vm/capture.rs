@@ -3,9 +3,9 @@
 use anyhow::{Context as _, Result, bail};
 use clap::{Args, value_parser};
 use hyper::body::Incoming;
-use trilith_core::cluster::vms::Image;
-use trilith_core::cluster::vms::api::{CaptureImage, CaptureNews};
-use trilith_core::types::names::{BadValue, ImageName, SnapshotName, VmName};
+use trilith_cluster::vms::Image;
+use trilith_cluster::vms::api::{CaptureImage, CaptureNews};
+use trilith_types::names::{BadValue, ImageName, SnapshotName, VmName};
 
 use super::{export, one, path, snapshots};
 use crate::cluster::config;

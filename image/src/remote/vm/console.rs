@@ -10,7 +10,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, sp
 use tokio::select;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
-use trilith_core::cluster::vms::api::CONSOLE;
+use trilith_cluster::vms::api::CONSOLE;
 
 use super::path;
 use crate::exit::{self, Exit, ReaderGone};

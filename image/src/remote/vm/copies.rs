@@ -1,8 +1,8 @@
 //! Describes how a copy differs from its origin.
 
 use anyhow::Result;
-use trilith_core::cluster::vms::api::VmView;
-use trilith_core::types::names::VmName;
+use trilith_cluster::vms::api::VmView;
+use trilith_types::names::VmName;
 
 use super::{path, text};
 use crate::exit::{self, Exit};
@@ -48,7 +48,7 @@ pub(super) fn balancers(vm: &VmView) -> impl Iterator<Item = String> {
 #[cfg(test)]
 mod tests {
     use serde_json::{from_value, json};
-    use trilith_core::cluster::vms::api::ViewState;
+    use trilith_cluster::vms::api::ViewState;
 
     use super::*;
 

@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use anyhow::Result;
 use clap::Args;
 use hyper::Method;
-use trilith_core::cluster::vms::api::{CreateVms, SeedRequest, VmList, VmView};
-use trilith_core::cluster::vms::templates::TemplateOptions;
-use trilith_core::types::names::{NodeName, SnapshotName, VmName};
-use trilith_core::types::vms::{Power, Spec};
+use trilith_cluster::vms::api::{CreateVms, SeedRequest, VmList, VmView};
+use trilith_cluster::vms::templates::TemplateOptions;
+use trilith_types::names::{NodeName, SnapshotName, VmName};
+use trilith_types::vms::{Power, Spec};
 
 use super::description::Description;
 use super::follow::{Goal, Outcome, follow};

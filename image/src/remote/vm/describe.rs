@@ -2,8 +2,8 @@
 
 use anyhow::Result;
 use serde_json::{Value, json};
-use trilith_core::cluster::vms::api::{VmView, spec_patch};
-use trilith_core::types::vms::Spec;
+use trilith_cluster::vms::api::{VmView, spec_patch};
+use trilith_types::vms::Spec;
 
 use crate::remote::api::{Api, Refusal};
 
@@ -29,7 +29,7 @@ fn send<T>(old: &Spec, new: &Spec, mut request: impl FnMut(&Value) -> Result<T>)
 #[cfg(test)]
 mod tests {
     use hyper::StatusCode;
-    use trilith_core::types::patch::merge;
+    use trilith_types::patch::merge;
 
     use super::*;
 

@@ -4,11 +4,11 @@ use std::path::PathBuf;
 
 use anyhow::{Result, bail, ensure};
 use clap::Args;
-use trilith_core::cluster::vms::Image;
-use trilith_core::cluster::vms::templates::{Template, TemplateOptions};
-use trilith_core::types::names::NetName;
-use trilith_core::types::names::{ImageName, NodeName, SshKey, TemplateName};
-use trilith_core::types::vms::{Disk, Nic, Spec, UPSTREAM};
+use trilith_cluster::vms::Image;
+use trilith_cluster::vms::templates::{Template, TemplateOptions};
+use trilith_types::names::NetName;
+use trilith_types::names::{ImageName, NodeName, SshKey, TemplateName};
+use trilith_types::vms::{Disk, Nic, Spec, UPSTREAM};
 
 use super::keys::Keys;
 use super::settings::{Settings, cards_like, disk, disks_like, image};

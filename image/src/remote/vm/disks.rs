@@ -4,9 +4,9 @@ use anyhow::{Context as _, Result};
 use clap::Args;
 use hyper::Method;
 use serde_json::json;
-use trilith_core::cluster::vms::api::VmView;
-use trilith_core::cluster::vms::changes::disks::Fate;
-use trilith_core::types::names::{BadValue, Period, VmName, VolumeName};
+use trilith_cluster::vms::api::VmView;
+use trilith_cluster::vms::changes::disks::Fate;
+use trilith_types::names::{BadValue, Period, VmName, VolumeName};
 
 use super::{one, path};
 use crate::exit::{self, Exit};

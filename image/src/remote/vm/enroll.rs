@@ -3,8 +3,8 @@
 use anyhow::Result;
 use clap::Args;
 use serde_json::json;
-use trilith_core::cluster::vms::api::VmView;
-use trilith_core::types::vms::{Firmware, Spec};
+use trilith_cluster::vms::api::VmView;
+use trilith_types::vms::{Firmware, Spec};
 
 use super::follow::Goal;
 use super::{Several, post};
@@ -48,7 +48,7 @@ pub(super) fn resets_variables(old: &Spec, new: &Spec) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use trilith_core::cluster::vms::api::ViewState;
+    use trilith_cluster::vms::api::ViewState;
 
     use super::super::tests::vm;
     use super::*;

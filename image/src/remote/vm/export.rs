@@ -10,11 +10,12 @@ use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Bytes, Incoming};
 use jiff::Timestamp;
 use tokio::time::timeout;
-use trilith_core::cluster::vms::api::{ViewState, VmView};
-use trilith_core::cluster::vms::extents::{self, HEADER};
-use trilith_core::cluster::vms::snapshots::{NewSnapshot, Snapshot};
-use trilith_core::types::names::{SnapshotName, VmName};
-use trilith_core::types::vms::volumes;
+use trilith_cluster::vms::api::{ViewState, VmView};
+use trilith_cluster::vms::snapshots::NewSnapshot;
+use trilith_protocol::volumes::extents::{self, HEADER};
+use trilith_protocol::volumes::snapshots::Snapshot;
+use trilith_types::names::{SnapshotName, VmName};
+use trilith_types::vms::volumes;
 
 use super::{one, path, snapshots};
 use crate::exec;

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use encoding_rs::{Encoding, UTF_8};
-use trilith_core::config::cluster_file::{decode, decode_as};
+use trilith_config::cluster_file::{decode, decode_as};
 
 use crate::remote::packed::decompressed;
 

@@ -5,7 +5,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use trilith_core::cluster::vms::api::{ViewState, VmView};
+use trilith_cluster::vms::api::{ViewState, VmView};
 
 use super::{path, text};
 use crate::progress::Progress;
@@ -116,8 +116,8 @@ fn news(api: &mut Api, vm: &VmView, goal: Goal) -> Result<Option<VmView>> {
 
 #[cfg(test)]
 mod tests {
-    use trilith_core::cluster::vms::api::MoveView;
-    use trilith_core::types::names::NodeName;
+    use trilith_cluster::vms::api::MoveView;
+    use trilith_types::names::NodeName;
 
     use super::super::tests::vm;
     use super::*;

@@ -29,7 +29,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use clap::Args;
-use trilith_core::types::names::VmName;
+use trilith_types::names::VmName;
 
 use super::follow::{Goal, Outcome, follow};
 use super::{end, files, one};

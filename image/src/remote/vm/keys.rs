@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, bail, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use trilith_core::types::names::SshKey;
+use trilith_types::names::SshKey;
 
 use super::files;
 use crate::exit;

@@ -6,10 +6,10 @@ use anyhow::Result;
 use clap::Args;
 use clap::builder::TypedValueParser as _;
 use hyper::Method;
-use trilith_core::cluster::vms::api::{MoveVm, VmList, VmView};
-use trilith_core::cluster::vms::moves::Fallback;
-use trilith_core::cluster::vms::placement::balance::automatic::Balancing;
-use trilith_core::types::names::{NodeName, VmId};
+use trilith_cluster::vms::api::{MoveVm, VmList, VmView};
+use trilith_cluster::vms::moves::Fallback;
+use trilith_cluster::vms::placement::balance::automatic::Balancing;
+use trilith_types::names::{NodeName, VmId};
 
 use super::follow::{Goal, Outcome, follow};
 use super::{Several, end, path, text};

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use trilith_core::types::names::BadValue;
+use trilith_types::names::BadValue;
 
 /// Maximum number of names that one argument stands for.
 const MOST: usize = 1000;
@@ -62,7 +62,7 @@ fn numbers(first: &str, last: &str) -> Option<Vec<String>> {
 
 #[cfg(test)]
 mod tests {
-    use trilith_core::types::names::VmName;
+    use trilith_types::names::VmName;
 
     use super::*;
 

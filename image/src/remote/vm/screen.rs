@@ -9,8 +9,8 @@ use clap::Args;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, copy_bidirectional};
 use tokio::net::TcpListener;
 use tokio::time::sleep;
-use trilith_core::cluster::vms::api::SCREEN;
-use trilith_core::types::names::VmName;
+use trilith_cluster::vms::api::SCREEN;
+use trilith_types::names::VmName;
 
 use super::{one, path};
 use crate::cluster::config;

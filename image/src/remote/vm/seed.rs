@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use anyhow::{Result, ensure};
 use clap::Args;
 use hyper::Method;
-use trilith_core::cluster::vms::api::VmView;
-use trilith_core::cluster::vms::seed::change::ChangeSeed;
-use trilith_core::types::names::VmName;
-use trilith_core::types::vms::Spec;
-use trilith_core::types::vms::hardware::Bus;
+use trilith_cluster::vms::api::VmView;
+use trilith_cluster::vms::seed::change::ChangeSeed;
+use trilith_types::names::VmName;
+use trilith_types::vms::Spec;
+use trilith_types::vms::hardware::Bus;
 
 use super::keys::Keys;
 use super::{one, path, print, user_data};

@@ -3,10 +3,10 @@
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
 use hyper::Method;
-use trilith_core::cluster::vms::api::check::needs_stop;
-use trilith_core::cluster::vms::api::{ChangeVm, ViewState, VmView};
-use trilith_core::types::names::{ByteSize, LabelKey, NodeName};
-use trilith_core::types::vms::{Disk, Nic, Spec};
+use trilith_cluster::vms::api::check::needs_stop;
+use trilith_cluster::vms::api::{ChangeVm, ViewState, VmView};
+use trilith_types::names::{ByteSize, LabelKey, NodeName};
+use trilith_types::vms::{Disk, Nic, Spec};
 
 use super::describe::describe;
 use super::follow::{Goal, Outcome, follow};

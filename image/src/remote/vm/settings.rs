@@ -5,16 +5,15 @@ use std::net::SocketAddr;
 
 use clap::builder::{PossibleValue, TypedValueParser};
 use clap::{Args, value_parser};
-use trilith_core::cluster::vms::snapshots::schedule;
-use trilith_core::cluster::vms::stops::TIMEOUTS;
-use trilith_core::types::names::{
+use trilith_cluster::vms::snapshots::schedule;
+use trilith_cluster::vms::stops::TIMEOUTS;
+use trilith_types::names::{
     BadValue, ByteSize, ImageName, LabelKey, LabelValue, NodeName, Period, Unit, VmName,
 };
-use trilith_core::types::networks::functions::Sriov;
-use trilith_core::types::vms::hardware::Os;
-use trilith_core::types::vms::startup::{LAST_CLASS, Ready};
-use trilith_core::types::vms::volumes::POOL;
-use trilith_core::types::vms::{Disk, Nic, SHUTDOWN_TIMEOUT, Schedule, Spec};
+use trilith_types::vms::hardware::{Os, Sriov};
+use trilith_types::vms::startup::{LAST_CLASS, Ready};
+use trilith_types::vms::volumes::POOL;
+use trilith_types::vms::{Disk, Nic, SHUTDOWN_TIMEOUT, Schedule, Spec};
 
 use super::label;
 use crate::exit;
@@ -236,7 +235,7 @@ fn memory(text: &str) -> Result<ByteSize, String> {
     let bytes = size(text)?;
     let short = text.trim().trim_end_matches(['B', 'b']);
     if size(short).is_ok_and(|binary| binary != bytes) {
-        let shown = trilith_core::types::names::size(bytes.bytes());
+        let shown = trilith_types::names::size(bytes.bytes());
         exit::note(&format!("{text} of memory is {shown}; write {short}iB for powers of 1024"));
     }
     Ok(bytes)

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use trilith_core::cluster::vms::api::{MoveView, NodeView, VmView};
-use trilith_core::cluster::vms::usage::{ConsumerKind, Usage};
-use trilith_core::types::names::{LabelKey, LabelValue, NodeName, Period, size};
-use trilith_core::types::vms::startup::{Ready, Startup, USUAL_CLASS};
-use trilith_core::types::vms::{Firmware, Limits, Schedule, Spec};
+use trilith_cluster::usage::{ConsumerKind, Usage};
+use trilith_cluster::vms::api::{MoveView, NodeView, VmView};
+use trilith_types::names::{LabelKey, LabelValue, NodeName, Period, size};
+use trilith_types::vms::startup::{Ready, Startup, USUAL_CLASS};
+use trilith_types::vms::{Firmware, Limits, Schedule, Spec};
 
 use crate::remote::api::time;
 use crate::remote::{pool, show};
@@ -181,7 +181,7 @@ pub(crate) fn joined(items: impl IntoIterator<Item: ToString>) -> String {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
-    use trilith_core::cluster::vms::api::ViewState;
+    use trilith_cluster::vms::api::ViewState;
 
     use super::super::tests::vm;
     use super::*;

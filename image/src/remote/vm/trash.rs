@@ -3,10 +3,10 @@
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use hyper::Method;
-use trilith_core::cluster::vms::PURGED;
-use trilith_core::cluster::vms::api::check::protected;
-use trilith_core::cluster::vms::api::{RestoreVm, TrashVm, ViewState, VmList, VmView};
-use trilith_core::types::names::{Period, VmName};
+use trilith_cluster::vms::PURGED;
+use trilith_cluster::vms::api::check::protected;
+use trilith_cluster::vms::api::{RestoreVm, TrashVm, ViewState, VmList, VmView};
+use trilith_types::names::{Period, VmName};
 
 use super::follow::{Goal, Outcome, follow};
 use super::{Several, end, names, one, path, text};

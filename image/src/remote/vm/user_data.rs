@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_yaml::Value;
-use trilith_core::config::cluster_file::decode;
+use trilith_config::cluster_file::decode;
 
 use super::files;
 use crate::exit;

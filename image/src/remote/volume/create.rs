@@ -3,9 +3,9 @@
 use anyhow::{Context as _, Result};
 use clap::Args;
 use hyper::Method;
-use trilith_core::cluster::vms::usage::Usage;
-use trilith_core::cluster::vms::volume::{CreateVolume, VolumeState, VolumeView};
-use trilith_core::types::names::{ByteSize, ImageName, VolumeName};
+use trilith_cluster::usage::Usage;
+use trilith_cluster::vms::volume::{CreateVolume, VolumeState, VolumeView};
+use trilith_types::names::{ByteSize, ImageName, VolumeName};
 
 use super::{One, VOLUMES, list, name, path};
 use crate::exit::{self, Exit};

@@ -6,10 +6,10 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use hyper::Method;
-use trilith_core::cluster::vms::api::TrashVm;
-use trilith_core::cluster::vms::usage::Usage;
-use trilith_core::cluster::vms::volume::{VolumeList, VolumeView};
-use trilith_core::types::names::{Period, VolumeName};
+use trilith_cluster::usage::Usage;
+use trilith_cluster::vms::api::TrashVm;
+use trilith_cluster::vms::volume::{VolumeList, VolumeView};
+use trilith_types::names::{Period, VolumeName};
 
 use super::{VOLUMES, list, path};
 use crate::exit::{self, Exit};

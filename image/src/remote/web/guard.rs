@@ -7,8 +7,8 @@ use std::sync::{Mutex, PoisonError};
 
 use hyper::header::{AUTHORIZATION, COOKIE, HOST, ORIGIN, SEC_WEBSOCKET_PROTOCOL};
 use hyper::{Method, Request, StatusCode};
-use trilith_core::types::names::sha256_bytes;
 use trilith_http::browser::is_foreign;
+use trilith_types::names::sha256_bytes;
 use uuid::Uuid;
 
 /// The access to one listener.

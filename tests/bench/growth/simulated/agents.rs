@@ -19,8 +19,8 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::json;
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
-use trilith_core::cluster::apply::{KEEP, Offer, PATH, TRIAL};
-use trilith_core::config::operators::{PORT, addresses};
+use trilith_config::operators::{PORT, addresses};
+use trilith_protocol::configuration::{KEEP, Offer, PATH, TRIAL};
 use trilith_tests::command::run;
 use trilith_tests::lab::Lab;
 

@@ -8,8 +8,8 @@ use tokio::io::{AsyncBufRead, AsyncBufReadExt as _, AsyncWrite, AsyncWriteExt as
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, timeout};
-use trilith_core::cluster::keeper::Request;
-use trilith_core::node::render::ports::KEEPER;
+use trilith_node::ports::KEEPER;
+use trilith_protocol::keeper::Request;
 use trilith_tests::lab::Lab;
 use trilith_tests::quorums::{address, nodes};
 use trilith_tls::Ends;

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
-use trilith_core::cluster::networks::api::PortView;
+use trilith_cluster::networks::api::PortView;
 use trilith_tests::api::COUNTER;
 use trilith_tests::quorums::PATIENCE;
 

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use trilith_core::cluster::vms::api::ViewState;
+use trilith_cluster::vms::api::ViewState;
 use trilith_tests::api::{COUNTER, trilith};
 use trilith_tests::command::run;
 use trilith_tests::lab::Lab;

@@ -6,7 +6,7 @@ use std::fs;
 
 use anyhow::{Result, ensure};
 use serde_json::json;
-use trilith_core::node::vm_networks::answers::{FILE, METADATA, USER_DATA_SOCKET};
+use trilith_node::vm_networks::answers::{FILE, METADATA, USER_DATA_SOCKET};
 use trilith_tests::api::trilith;
 use trilith_tests::lab::{Container, Lab};
 

@@ -4,9 +4,9 @@ use std::fs::{self, File};
 
 use anyhow::{Result, ensure};
 use serde_json::json;
-use trilith_core::types::names::hex;
 use trilith_tests::command::run;
 use trilith_tests::counter;
+use trilith_types::names::hex;
 
 use super::{Client, NAME, XML};
 use crate::vms::{count, refused, trilith};

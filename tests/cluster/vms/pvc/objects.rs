@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
-use trilith_core::cluster::vms::volume::VolumeView;
+use trilith_cluster::vms::volume::VolumeView;
 
 use super::Client;
 use super::adapter::task;

@@ -16,20 +16,20 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use tokio::time::{Instant, sleep, timeout};
-use trilith_core::cluster::alerts::Ledger;
-use trilith_core::cluster::clock::Clock;
-use trilith_core::cluster::overview::differences::{self, Timers};
-use trilith_core::cluster::overview::{
+use trilith_cluster::alerts::Ledger;
+use trilith_cluster::overview::differences::{self, Timers};
+use trilith_cluster::overview::{
     Answer, Answers, Asked, Observations, Overview, Recorded, RolloutState, Vitals, overview,
 };
-use trilith_core::cluster::rollout::View;
-use trilith_core::config::cluster_file::NetworkName;
-use trilith_core::node::render::monitor::{SETTINGS, SOCKET, Settings};
-use trilith_core::types::names::NodeId;
-use trilith_core::types::status::NodeStatus;
+use trilith_cluster::rollout::View;
+use trilith_config::cluster_file::NetworkName;
 use trilith_host::net::{Address, Stream};
 use trilith_host::task::spawn;
 use trilith_host::{clock, fs};
+use trilith_node::render::monitor::{SETTINGS, SOCKET, Settings};
+use trilith_protocol::clock::Clock;
+use trilith_types::names::NodeId;
+use trilith_types::status::NodeStatus;
 
 use crate::world::network::Route;
 use crate::world::process::Process;

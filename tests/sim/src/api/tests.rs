@@ -1,10 +1,10 @@
 use std::collections::BTreeSet;
 
-use trilith_core::cluster::backups::api::path;
-use trilith_core::cluster::backups::{BackupId, STATE};
-use trilith_core::config::cluster_file::Config;
-use trilith_core::types::names::VmId;
-use trilith_core::types::vms::volumes;
+use trilith_cluster::backups::api::path;
+use trilith_cluster::backups::{BackupId, STATE};
+use trilith_config::cluster_file::Config;
+use trilith_types::names::VmId;
+use trilith_types::vms::volumes;
 
 use super::*;
 use crate::world::network::Disturbance;

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use trilith_core::cluster::backups::{Backup, BackupId, FILES, Header};
-use trilith_core::cluster::vms::snapshots::Snapshot;
-use trilith_core::types::backups::Keep;
-use trilith_core::types::names::{BackupName, NodeId};
+use trilith_cluster::backups::{Backup, BackupId, FILES, Header};
+use trilith_protocol::volumes::snapshots::Snapshot;
+use trilith_types::backups::Keep;
+use trilith_types::names::{BackupName, NodeId};
 
 use super::{Part, Stored};
 

@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use serde_json::{Map, Value};
-use trilith_core::types::names::NodeId;
+use trilith_types::names::NodeId;
 
 use crate::world::world;
 

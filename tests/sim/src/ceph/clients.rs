@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use trilith_core::types::names::NodeId;
+use trilith_types::names::NodeId;
 
 use super::blocklist::{Blocklist, EXPIRE, Target};
 use super::{Ceph, pool, with};

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::time::Duration;
 
-use trilith_core::types::names::NodeId;
+use trilith_types::names::NodeId;
 
 use super::{MONITOR, OSD};
 use crate::world::network::Route;

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
-use trilith_core::cluster::backups::snapshots::target;
-use trilith_core::cluster::vms::snapshots::Snapshot;
-use trilith_core::cluster::vms::storage::{Command, GroupCommand};
-use trilith_core::types::names::NodeId;
-use trilith_core::types::vms::volumes::{DELETED, SEPARATE, SNAPSHOT};
+use trilith_protocol::volumes::Command;
+use trilith_protocol::volumes::groups::GroupCommand;
+use trilith_protocol::volumes::snapshots::{Snapshot, target};
+use trilith_types::names::NodeId;
+use trilith_types::vms::volumes::{DELETED, SEPARATE, SNAPSHOT};
 
 const MISSING: &str = "it does not exist";
 

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use trilith_core::node::ceph::pools::answer::Reply;
-use trilith_core::node::ceph::space::sample::{SampleOsd, answers};
-use trilith_core::types::names::NodeId;
-use trilith_core::types::vms::volumes::POOL;
+use trilith_node::ceph::pools::answer::Reply;
+use trilith_node::ceph::space::sample::{SampleOsd, answers};
+use trilith_types::names::NodeId;
+use trilith_types::vms::volumes::POOL;
 
 use super::blocklist::{EXPIRE, Target};
 use super::{Ceph, Queue, UNAVAILABLE, arguments, connect, print, request, unknown, until, with};

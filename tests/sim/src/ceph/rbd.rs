@@ -9,11 +9,12 @@ use std::time::Duration;
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt as _, BufReader, DuplexStream};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
-use trilith_core::cluster::vms::storage::jobs::{Answers, Message, Request};
-use trilith_core::cluster::vms::storage::{Command, GroupCommand};
-use trilith_core::node::ceph::pools::answer::Reply;
-use trilith_core::types::names::NodeId;
 use trilith_host::task::JoinSet;
+use trilith_node::ceph::pools::answer::Reply;
+use trilith_protocol::volumes::Command;
+use trilith_protocol::volumes::groups::GroupCommand;
+use trilith_protocol::volumes::jobs::{Answers, Message, Request};
+use trilith_types::names::NodeId;
 
 use super::clients::{BLOCKED, Client};
 use super::{Ceph, Queue, UNAVAILABLE, arguments, connect, print, request, unknown, until, with};

@@ -1,14 +1,17 @@
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 
 use serde_json::json;
-use trilith_core::cluster::fencing::ceph::{self as fencing, Storage};
-use trilith_core::cluster::rollout::majors::ceph::Versions;
-use trilith_core::cluster::rollout::monitors;
-use trilith_core::cluster::vms::pools::{PoolList, QUESTION};
-use trilith_core::cluster::vms::storage::{Command, GroupCommand};
-use trilith_core::node::ceph::pools::answer::Reply;
+use trilith_cluster::fencing::ceph as fencing;
+use trilith_cluster::fencing::ceph::Storage;
+use trilith_cluster::rollout::majors::ceph::Versions;
+use trilith_cluster::rollout::monitors;
+use trilith_cluster::vms::pools::{PoolList, QUESTION};
 use trilith_host::program::Program;
+use trilith_node::ceph::pools::answer::Reply;
+use trilith_protocol::volumes::Command;
+use trilith_protocol::volumes::groups::GroupCommand;
 
 use super::*;
 use crate::contract::ceph::{Programs, ask, blocklist_shuts_a_node_out, volumes, volumes_behave};

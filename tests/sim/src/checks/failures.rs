@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use trilith_core::cluster::fencing::Fence;
-use trilith_core::cluster::vms::Vm;
-use trilith_core::types::names::{NodeId, VmId};
+use trilith_cluster::fencing::Fence;
+use trilith_cluster::vms::Vm;
+use trilith_types::names::{NodeId, VmId};
 
 use crate::cluster::Shape;
 use crate::node::{End, Why};

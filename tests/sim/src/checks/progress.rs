@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use trilith_core::cluster::vms::Vm;
-use trilith_core::types::names::{NodeId, VmId};
+use trilith_cluster::vms::Vm;
+use trilith_types::names::{NodeId, VmId};
 
 use crate::cluster::Shape;
 use crate::truth::{Node, Reach, Truth, should_run};

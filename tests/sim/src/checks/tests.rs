@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use trilith_core::cluster::fencing::Fence;
-use trilith_core::cluster::keeper::Status;
-use trilith_core::cluster::vms::{NodeVms, Start, Vm};
-use trilith_core::types::vms::Spec;
+use trilith_cluster::fencing::Fence;
+use trilith_cluster::vms::{NodeVms, Start, Vm};
+use trilith_protocol::keeper::Status;
+use trilith_types::vms::Spec;
 
 use super::*;
 use crate::node::{End, Why};

@@ -4,10 +4,12 @@ use std::net::IpAddr;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use serde_json::{Value, json};
-use trilith_core::cluster::fencing::{Fence, ceph};
-use trilith_core::cluster::vms::storage::jobs::{Message, Request};
-use trilith_core::cluster::vms::storage::{Command, GroupCommand, PROGRAM};
-use trilith_core::node::ceph::pools::answer::Reply;
+use trilith_cluster::fencing::{Fence, ceph};
+use trilith_cluster::vms::storage::PROGRAM;
+use trilith_node::ceph::pools::answer::Reply;
+use trilith_protocol::volumes::Command;
+use trilith_protocol::volumes::groups::GroupCommand;
+use trilith_protocol::volumes::jobs::{Message, Request};
 
 use super::all;
 use crate::ceph::RADOS;

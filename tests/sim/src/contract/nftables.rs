@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use tokio::time::sleep;
-use trilith_core::cluster::keeper::Lease;
-use trilith_core::cluster::keeper::filter::{Edit, Table};
-use trilith_core::types::names::MacAddr;
 use trilith_keeper::Filter;
+use trilith_protocol::keeper::Lease;
+use trilith_protocol::keeper::filter::{Edit, Table};
+use trilith_types::names::MacAddr;
 
 /// The card of the VM, at the port `vnet0` of a bridge.
 pub const CARD: MacAddr = MacAddr([0, 0x50, 0x56, 0, 0, 1]);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use futures_util::FutureExt as _;
 use tokio::time::timeout;
-use trilith_core::cluster::records::{ANY, Action, Key, LARGEST, Operation, Snapshot};
+use trilith_cluster::records::{ANY, Action, Key, LARGEST, Operation, Snapshot};
 use trilith_zookeeper::{Access, Cache, Change, Event, Options, Store, StoreError, data};
 use zookeeper_client::Error;
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 use anyhow::Result;
 use tokio::time::sleep;
 use trilith_clock::uptime;
-use trilith_core::cluster::clock::agree;
 use trilith_keeper::clock::Service;
+use trilith_protocol::clock::agree;
 
 use super::server;
 use crate::world::network::Route;

@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::time::{sleep, timeout};
-use trilith_core::types::names::{MacAddr, VmId};
 use trilith_host::fs;
 use trilith_host::task::spawn_local;
 use trilith_keeper::Sink;
 use trilith_keeper::freezer::{AGAIN, FENCED, Groups, Order, carry_out};
+use trilith_types::names::{MacAddr, VmId};
 
 use super::server;
 use crate::node;

@@ -5,11 +5,11 @@ use std::net::IpAddr;
 
 use tokio::sync::watch;
 use tokio::time::sleep;
-use trilith_core::config::cluster_file::NetworkName;
-use trilith_core::node::render::keeper::Settings;
-use trilith_core::types::names::NodeId;
+use trilith_config::cluster_file::NetworkName;
 use trilith_host::task::spawn_local;
 use trilith_keeper::{Link, Links};
+use trilith_node::render::keeper::Settings;
+use trilith_types::names::NodeId;
 
 use super::server;
 use crate::world::network::Disturbance;

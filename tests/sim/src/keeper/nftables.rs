@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use trilith_core::cluster::keeper::filter::{Edit, Table};
-use trilith_core::types::names::MacAddr;
 use trilith_keeper::Filter;
+use trilith_protocol::keeper::filter::{Edit, Table};
+use trilith_types::names::MacAddr;
 
 use crate::world::{State, world};
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 use anyhow::Result;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
-use trilith_core::types::names::NodeId;
 use trilith_keeper::Sink;
+use trilith_types::names::NodeId;
 
 use super::{Simulated, UNIT, server};
 use crate::world::process::Process;

@@ -2,11 +2,11 @@ use std::time::Duration;
 
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::sleep;
-use trilith_core::cluster::keeper::filter::Table;
-use trilith_core::cluster::keeper::{Lease, Orders, SOCKET};
-use trilith_core::config::cluster_file::NetworkName;
-use trilith_core::types::names::{NodeId, VmId};
+use trilith_config::cluster_file::NetworkName;
 use trilith_host::net::Address;
+use trilith_protocol::keeper::filter::Table;
+use trilith_protocol::keeper::{Lease, Orders, SOCKET};
+use trilith_types::names::{NodeId, VmId};
 
 use super::nftables::{Nftables, PORTS};
 use super::{UNIT, can_send, holds_floating, ignores, qemu_starts, set_cable, stop, systemd};

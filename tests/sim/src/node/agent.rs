@@ -7,10 +7,10 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
-use trilith_core::types::names::NodeId;
-use trilith_core::types::status::NodeStatus;
 use trilith_host::net::{Address, Stream};
 use trilith_host::task;
+use trilith_types::names::NodeId;
+use trilith_types::status::NodeStatus;
 
 use super::{status, system, vms};
 use crate::world::{State, world};

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result};
-use trilith_core::lifecycle::boot::{Name, Tries};
-use trilith_core::lifecycle::release::{self, Download, Manifest};
-use trilith_core::lifecycle::slots::{EMPTY, Layout, Part, Release};
-use trilith_core::lifecycle::update::{self, Esp, Place, Step, System, systems};
-use trilith_core::types::architecture::Architecture;
-use trilith_core::types::names::{NodeId, RootHash, hex};
-use trilith_core::types::version::Version;
+use trilith_lifecycle::boot::{Name, Tries};
+use trilith_lifecycle::release::{self, Download, Manifest};
+use trilith_lifecycle::slots::{EMPTY, Layout, Part, Release};
+use trilith_lifecycle::update::{self, Esp, Place, Step, System, systems};
+use trilith_types::architecture::Architecture;
+use trilith_types::names::{NodeId, RootHash, hex};
+use trilith_types::version::Version;
 
 use crate::world::{State, world};
 

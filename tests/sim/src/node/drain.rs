@@ -1,5 +1,5 @@
 //! `trilith-drain`, at its files and sockets. The program calls libvirt from threads, so this is a model of its loop, with
-//! the decisions of [`trilith_core::cluster::drain`].
+//! the decisions of [`trilith_protocol::drain`].
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -9,14 +9,15 @@ use anyhow::{Context as _, Result};
 use hyper::Request as HttpRequest;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep, timeout};
-use trilith_core::cluster::drain::convergence::{Convergence, Sample};
-use trilith_core::cluster::drain::relay::{Migration, Outcome, PATH};
-use trilith_core::cluster::drain::{Move, Next, ORDERS, Orders, REQUEST, Request, STATE};
-use trilith_core::cluster::drain::{Seen, State, next};
-use trilith_core::node::render::rollout::settings::SOCKET;
-use trilith_core::types::backoff::Backoff;
-use trilith_core::types::names::{NodeId, VmId};
 use trilith_host::{fs, net};
+use trilith_node::render::rollout::settings::SOCKET;
+use trilith_protocol::drain::convergence::{Convergence, Sample};
+use trilith_protocol::drain::relay::{Migration, Outcome, PATH};
+use trilith_protocol::drain::{
+    Move, Next, ORDERS, Orders, REQUEST, Request, STATE, Seen, State, next,
+};
+use trilith_types::backoff::Backoff;
+use trilith_types::names::{NodeId, VmId};
 
 use super::libvirt::{Answer, Domain, Libvirt, Run};
 use crate::world::process::Process;

@@ -9,17 +9,17 @@ use axum::body::Body;
 use axum::http::Request;
 use serde::de::DeserializeOwned;
 use tokio::time::sleep;
-use trilith_core::lifecycle::health_check::{
+use trilith_host::{clock, fs, net};
+use trilith_lifecycle::health_check::{
     BEFORE, Before, FAILED, FOLDER, Now, Parts, RUN, STATE, WHY, evaluate,
 };
-use trilith_core::types::backoff::Backoff;
-use trilith_core::types::names::NodeId;
-use trilith_core::types::status::NodeStatus;
-use trilith_core::types::status::trial::{
+use trilith_types::backoff::Backoff;
+use trilith_types::names::NodeId;
+use trilith_types::status::NodeStatus;
+use trilith_types::status::trial::{
     Failed, FailedList, NO_REASON, Spent, TrialFailure, TrialReport, TrialState, Verdict,
 };
-use trilith_core::types::version::Version;
-use trilith_host::{clock, fs, net};
+use trilith_types::version::Version;
 
 use super::{agent, disk, system};
 use crate::world::world;

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::sleep;
-use trilith_core::node::vms::definition;
-use trilith_core::node::vms::live::{self, Hardware};
-use trilith_core::types::names::{NodeId, VmId};
-use trilith_core::types::status::hosting::Vm;
-use trilith_core::types::vms::Ended;
-use trilith_core::types::vms::live::Done;
 use trilith_host::Boxed;
+use trilith_node::vms::definition;
+use trilith_node::vms::live::{self, Hardware};
+use trilith_types::names::{NodeId, VmId};
+use trilith_types::status::hosting::Vm;
+use trilith_types::vms::Ended;
+use trilith_types::vms::live::Done;
 
 use super::vms::Why;
 use crate::world::process::Process;

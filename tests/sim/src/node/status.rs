@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use serde::de::DeserializeOwned;
-use trilith_core::config::cluster_file::NetworkName;
-use trilith_core::lifecycle::{health_check, update};
-use trilith_core::types::names::NodeId;
-use trilith_core::types::problem::Problem;
-use trilith_core::types::status::trial::TrialReport;
-use trilith_core::types::status::values::{Ceph, CephHealth, Osd, OsdState, Postgres, Share};
-use trilith_core::types::status::{
+use trilith_config::cluster_file::NetworkName;
+use trilith_lifecycle::{health_check, update};
+use trilith_types::names::NodeId;
+use trilith_types::problem::Problem;
+use trilith_types::status::trial::TrialReport;
+use trilith_types::status::values::{Ceph, CephHealth, Osd, OsdState, Postgres, Share};
+use trilith_types::status::{
     Details, Lag, MemberState, NodeIdentity, NodeStatus, PeerStatus, ServiceRole, State,
     SubjectStatus, Values,
 };

@@ -6,12 +6,12 @@ use std::sync::{Arc, OnceLock};
 
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
-use trilith_core::cluster::shutdown::Action;
-use trilith_core::cluster::vms::certificates;
-use trilith_core::config::cluster_file::NetworkName;
-use trilith_core::types::names::NodeId;
-use trilith_core::types::networks::catalog::REPORT;
+use trilith_cluster::shutdown::Action;
+use trilith_cluster::vms::certificates;
+use trilith_config::cluster_file::NetworkName;
 use trilith_host::fs::Durability;
+use trilith_types::names::NodeId;
+use trilith_types::networks::catalog::REPORT;
 
 use super::disk::{self, Defect, Disk};
 use super::vms;

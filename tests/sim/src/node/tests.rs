@@ -1,11 +1,11 @@
 use std::collections::BTreeSet;
 
 use tokio::time::sleep;
-use trilith_core::cluster::records::TREE;
-use trilith_core::cluster::rollout::RequestState;
-use trilith_core::cluster::vms::NodeVms;
-use trilith_core::lifecycle::update;
+use trilith_cluster::records::TREE;
+use trilith_cluster::rollout::RequestState;
+use trilith_cluster::vms::NodeVms;
 use trilith_host::fs::Durability;
+use trilith_lifecycle::update;
 
 use super::*;
 use crate::truth::records;

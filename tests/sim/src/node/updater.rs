@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use tokio::time::{sleep, timeout};
-use trilith_core::lifecycle::update::{
+use trilith_host::fs;
+use trilith_lifecycle::update::{
     FOLDER, Observed, Offer, Place, REQUEST, Request, STATE, Step, Update,
 };
-use trilith_core::types::backoff::Backoff;
-use trilith_core::types::problem::Problem;
-use trilith_core::types::status::update::{State, Trial};
-use trilith_core::types::subject::{Plan, Subject as _};
-use trilith_host::fs;
+use trilith_types::backoff::Backoff;
+use trilith_types::problem::Problem;
+use trilith_types::status::update::{State, Trial};
+use trilith_types::subject::{Plan, Subject as _};
 
 use super::{disk, health_check, system};
 use crate::world::server::Server;

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use trilith_controller::relay::{Agents, PROGRAM};
-use trilith_core::types::names::{NodeId, VmId};
-use trilith_core::types::status::SubjectStatus;
 use trilith_host::Parts;
+use trilith_types::names::{NodeId, VmId};
+use trilith_types::status::SubjectStatus;
 
 use super::drain;
 use super::libvirt::{self, Libvirt};

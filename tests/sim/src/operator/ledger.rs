@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use trilith_core::types::names::NodeId;
+use trilith_types::names::NodeId;
 
 /// A statement that requests make true or false. VMs and snapshots are named by their numbers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

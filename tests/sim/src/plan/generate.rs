@@ -5,7 +5,7 @@
 //! same nodes. A storm seldom lets the cluster recover, so the other half consists of rounds.
 
 use fastrand::Rng;
-use trilith_core::config::cluster_file::NetworkName;
+use trilith_config::cluster_file::NetworkName;
 
 use super::{Action, Event, Fault, Plan, Service, Step, Way, Who};
 use crate::ceph;

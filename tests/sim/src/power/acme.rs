@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use trilith_api::Authority;
-use trilith_core::cluster::certificate::{Failed, Outcome, Validity};
-use trilith_core::types::names::NodeId;
+use trilith_cluster::certificate::{Failed, Outcome, Validity};
 use trilith_host::Boxed;
+use trilith_types::names::NodeId;
 
 use super::Services;
 use super::bmc::pass;

@@ -7,8 +7,8 @@ use std::time::Duration;
 use hyper::StatusCode;
 use serde_json::{Value, json};
 use tokio::time::sleep;
-use trilith_core::types::names::{Host, NodeId};
 use trilith_host::net::Stream;
+use trilith_types::names::{Host, NodeId};
 
 use super::{Answer, serve, unknown};
 use crate::world::server::Power;

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::future::pending;
 
-use trilith_core::types::dns::{Update, Zone};
-use trilith_core::types::names::NodeId;
 use trilith_dns::{DnsError, Model};
 use trilith_host::Boxed;
+use trilith_types::dns::{Update, Zone};
+use trilith_types::names::NodeId;
 
 use super::Services;
 use super::bmc::pass;

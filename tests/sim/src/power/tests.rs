@@ -2,11 +2,11 @@ use std::time::Duration;
 
 use serde_json::json;
 use tokio::time::sleep;
-use trilith_core::cluster::fencing::bmc::Problems;
-use trilith_core::cluster::records::TREE;
-use trilith_core::config::cluster_file::NetworkName;
-use trilith_core::types::names::NodeId;
-use trilith_core::types::status::ServiceRole;
+use trilith_cluster::fencing::bmc::Problems;
+use trilith_cluster::records::TREE;
+use trilith_config::cluster_file::NetworkName;
+use trilith_types::names::NodeId;
+use trilith_types::status::ServiceRole;
 
 use super::*;
 use crate::cluster::{config, start};

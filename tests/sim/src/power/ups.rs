@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, DuplexStream, duplex};
 use tokio::time::sleep;
-use trilith_core::types::names::NodeId;
 use trilith_host::net::Stream;
+use trilith_types::names::NodeId;
 
 use super::bmc::pass;
 use crate::world::{State, world};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::sleep;
-use trilith_core::cluster::vms::Vm;
+use trilith_cluster::vms::Vm;
 
 use crate::plan::Cue;
 use crate::truth::{records, should_run};

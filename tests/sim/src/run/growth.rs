@@ -1,10 +1,10 @@
 //! The requests to ZooKeeper at several sizes of a cluster.
 
 use serde_json::{Value, json};
-use trilith_core::cluster::records::Key;
-use trilith_core::cluster::rollout::View;
-use trilith_core::node::render::rollout::settings::PATH;
-use trilith_core::types::names::NodeId;
+use trilith_cluster::records::Key;
+use trilith_cluster::rollout::View;
+use trilith_node::render::rollout::settings::PATH;
+use trilith_types::names::NodeId;
 
 use super::*;
 use crate::operator::creation;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use trilith_core::types::names::NodeId;
-use trilith_core::types::vms::volumes;
+use trilith_types::names::NodeId;
+use trilith_types::vms::volumes;
 
 use super::*;
 use crate::ceph;

@@ -10,9 +10,9 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, ReadHalf, W
 use tokio::io::{duplex, split};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
-use trilith_core::config::cluster_file::{Config, NetworkName};
-use trilith_core::types::names::NodeId;
+use trilith_config::cluster_file::{Config, NetworkName};
 use trilith_host::net::{Address, Stream};
+use trilith_types::names::NodeId;
 
 use super::process::BUFFER;
 use super::server::{Power, Server};

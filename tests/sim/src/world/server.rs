@@ -12,13 +12,13 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
-use trilith_core::config::cluster_file::{Config, Role};
-use trilith_core::node::desired::services;
-use trilith_core::node::render::Size;
-use trilith_core::types::names::{NodeId, NodeName};
+use trilith_config::cluster_file::{Config, Role};
 use trilith_host::Parts;
 use trilith_host::fs::Durability;
 use trilith_host::net::{Address, Stream};
+use trilith_node::desired::services;
+use trilith_node::render::Size;
+use trilith_types::names::{NodeId, NodeName};
 
 use super::process::Process;
 use super::units::{self, Unit};

@@ -6,11 +6,11 @@ use anyhow::{Context as _, Result};
 use tokio::sync::mpsc::unbounded_channel;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
-use trilith_core::config::cluster_file::NetworkName;
-use trilith_core::node::render::ports::ZOOKEEPER;
-use trilith_core::types::names::NodeId;
+use trilith_config::cluster_file::NetworkName;
 use trilith_host::net::Address;
 use trilith_host::task::spawn;
+use trilith_node::ports::ZOOKEEPER;
+use trilith_types::names::NodeId;
 use zookeeper_client::MultiWriteError;
 
 use super::ensemble::Ensemble;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use trilith_core::types::names::NodeId;
+use trilith_types::names::NodeId;
 use zookeeper_client::{Error, MultiWriteError};
 
 use super::member::{Member, News, Term};

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
-use trilith_core::types::names::NodeId;
+use trilith_types::names::NodeId;
 use trilith_zookeeper::Event;
 use zookeeper_client::{Error, MultiWriteError, SessionState, TlsCa};
 

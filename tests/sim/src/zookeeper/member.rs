@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
-use trilith_core::types::names::NodeId;
+use trilith_types::names::NodeId;
 use zookeeper_client::Permission;
 
 use super::route;

@@ -1,8 +1,8 @@
 use std::path::PathBuf;
 
 use tokio::time::{Instant, sleep, timeout};
-use trilith_core::node::render::records::WRITER;
-use trilith_core::node::render::rollout::settings::ACCOUNT;
+use trilith_node::render::records::WRITER;
+use trilith_node::render::rollout::settings::ACCOUNT;
 use trilith_zookeeper::{ANY, Access, Change, Options, RootAccounts, Store, StoreError};
 use zookeeper_client::Error;
 

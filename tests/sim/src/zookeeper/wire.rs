@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::{Instant, sleep_until};
-use trilith_core::types::names::NodeId;
+use trilith_types::names::NodeId;
 use trilith_zookeeper::{Change, Part, acl};
 use zookeeper_client::{Acl, MultiReadResult, MultiWriteError, Stat};
 

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, anyhow};
-use trilith_core::config::cluster_file::{self, Role};
+use trilith_config::cluster_file::{self, Role};
 use trilith_lab::artifact;
 use trilith_lab::lab::{Container, Lab, Plan, Spec, Wait};
 use trilith_lab::quorums::{PATIENCE, address, form};

@@ -9,8 +9,8 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use trilith_core::cluster::vms::api::VmView;
-use trilith_core::config::cluster_file::{NetworkName, NodeAddress};
+use trilith_cluster::vms::api::VmView;
+use trilith_config::cluster_file::{NetworkName, NodeAddress};
 use trilith_lab::command::run;
 use trilith_lab::lab::Lab;
 use trilith_lab::quorums::PATIENCE;

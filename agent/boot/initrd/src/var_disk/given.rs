@@ -5,10 +5,10 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
-use trilith_core::config::bundle::Bundle;
-use trilith_core::config::sealed_bundle;
-use trilith_core::lifecycle::boot;
-use trilith_core::node::identity::{self, Offer};
+use trilith_config::bundle::Bundle;
+use trilith_config::sealed_bundle;
+use trilith_lifecycle::boot;
+use trilith_node::identity::{self, Offer};
 
 use crate::machine;
 

@@ -1,9 +1,9 @@
 //! Observes every disk, and an existing `/var` on it. Changes nothing.
 
 use anyhow::Result;
-use trilith_core::lifecycle::disks::erasure::UNREADABLE;
-use trilith_core::lifecycle::disks::{Candidate, Kept};
-use trilith_core::lifecycle::var_disk::{Desired, Observed};
+use trilith_lifecycle::disks::erasure::UNREADABLE;
+use trilith_lifecycle::disks::{Candidate, Kept};
+use trilith_lifecycle::var_disk::{Desired, Observed};
 
 use super::Given;
 use trilith_disks::block::{Device, Devices};

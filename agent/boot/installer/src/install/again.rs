@@ -3,9 +3,9 @@
 //! wait to be found, although it is a node.
 
 use anyhow::Result;
-use trilith_core::lifecycle::install::ignored;
 use trilith_disks::block::{self, Device, Devices};
 use trilith_disks::{candidate, exec, table};
+use trilith_lifecycle::install::ignored;
 
 use super::look::{OnEsp, on_esp};
 use super::request::{Medium, device};

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use nix::poll::{PollTimeout, poll};
-use trilith_core::types::backoff::Backoff;
+use trilith_types::backoff::Backoff;
 
 /// The pauses grow from one second to a minute.
 pub(crate) fn new() -> Backoff {

@@ -1,17 +1,17 @@
 //! Observes every disk, and an existing installation on it. Changes nothing.
 
 use anyhow::{Context as _, Result};
-use trilith_core::config::bundle::Edition;
-use trilith_core::lifecycle::disks::erasure::UNREADABLE;
-use trilith_core::lifecycle::disks::{Candidate, System};
-use trilith_core::lifecycle::install::Observed;
+use trilith_config::edition::Edition;
+use trilith_disks::block::{Device, Devices};
+use trilith_disks::mounted::{Mounted, Way};
+use trilith_disks::{candidate, esp, state, table};
+use trilith_lifecycle::disks::erasure::UNREADABLE;
+use trilith_lifecycle::disks::{Candidate, System};
+use trilith_lifecycle::install::Observed;
 
 use super::request::Request;
 use super::told;
 use crate::boot_entries;
-use trilith_disks::block::{Device, Devices};
-use trilith_disks::mounted::{Mounted, Way};
-use trilith_disks::{candidate, esp, state, table};
 
 /// Observes all disks.
 pub(super) fn observe(devices: &Devices, request: &Request) -> Result<Observed> {

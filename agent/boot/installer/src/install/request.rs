@@ -5,11 +5,11 @@ use std::path::Path;
 use std::time::UNIX_EPOCH;
 
 use anyhow::{Context as _, Result};
-use trilith_core::config::bundle::Bundle;
-use trilith_core::lifecycle::boot::Boot;
-use trilith_core::lifecycle::install::{Desired, FOLDER, REQUEST};
-use trilith_core::lifecycle::slots::{ESP, Release};
-use trilith_core::types::names::RootHash;
+use trilith_config::bundle::Bundle;
+use trilith_lifecycle::boot::Boot;
+use trilith_lifecycle::install::{Desired, FOLDER, REQUEST};
+use trilith_lifecycle::slots::{ESP, Release};
+use trilith_types::names::RootHash;
 
 use trilith_disks::block::{Device, Devices};
 use trilith_disks::booted;

@@ -5,9 +5,9 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
-use trilith_core::lifecycle::install::progress::{ENTRIES, FAILED, INSTALLED, INSTALLING, mark};
-use trilith_core::lifecycle::install::{Observed, REFUSED, STATE, Step};
-use trilith_core::types::problem::Problem;
+use trilith_lifecycle::install::progress::{ENTRIES, FAILED, INSTALLED, INSTALLING, mark};
+use trilith_lifecycle::install::{Observed, REFUSED, STATE, Step};
+use trilith_types::problem::Problem;
 
 /// Reports each message once.
 pub(super) struct ProgressReporter {

@@ -4,8 +4,8 @@ use std::cell::RefCell;
 use std::fs;
 use std::path::Path;
 
-use trilith_core::lifecycle::efi::entries::{Desired, variable};
-use trilith_core::lifecycle::efi::{GLOBAL, Partition};
+use trilith_lifecycle::efi::entries::{Desired, variable};
+use trilith_lifecycle::efi::{GLOBAL, Partition};
 
 use super::*;
 use trilith_disks::efi::Variables;

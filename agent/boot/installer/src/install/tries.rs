@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use anyhow::Error;
-use trilith_core::lifecycle::install::Step;
-use trilith_core::types::backoff::Backoff;
+use trilith_lifecycle::install::Step;
+use trilith_types::backoff::Backoff;
 
 use super::backoff;
 

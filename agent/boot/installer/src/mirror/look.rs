@@ -6,12 +6,12 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
-use trilith_core::lifecycle::disks::erasure::UNREADABLE;
-use trilith_core::lifecycle::mirror::{Desired, Disk, Member, Observed, USED_UP};
-use trilith_core::lifecycle::slots::Layout;
 use trilith_disks::block::{Device, Devices};
 use trilith_disks::table::areas;
 use trilith_disks::{booted, candidate, raid, state};
+use trilith_lifecycle::disks::erasure::UNREADABLE;
+use trilith_lifecycle::mirror::{Desired, Disk, Member, Observed, USED_UP};
+use trilith_lifecycle::slots::Layout;
 
 /// The size of the copy of the partition table at the end of a disk, without its header, in bytes.
 const TABLE: u64 = 16 << 10;

@@ -3,13 +3,13 @@
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
-use trilith_core::lifecycle::boot::{self, Boot};
-use trilith_core::lifecycle::mirror::{Observed, State, Step, USED_UP, sole_mark};
-use trilith_core::lifecycle::slots::{Layout, Part, Release, Slot};
 use trilith_disks::block::{self, Device, Devices};
 use trilith_disks::efi::Variables;
 use trilith_disks::table::{self, areas};
 use trilith_disks::{booted, erase, esp, exec, raid, slot, state, trial};
+use trilith_lifecycle::boot::{self, Boot};
+use trilith_lifecycle::mirror::{Observed, State, Step, USED_UP, sole_mark};
+use trilith_lifecycle::slots::{Layout, Part, Release, Slot};
 
 use super::{report, root};
 use crate::boot_entries;

@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use std::ffi::CString;
 use std::io::{self, ErrorKind};
 
-use trilith_core::cluster::vms::usage::{Measure, ObjectMap, SnapshotUse};
+use trilith_protocol::volumes::object_map::ObjectMap;
+use trilith_protocol::volumes::usage::{Measure, SnapshotUse};
 
 use super::{Pool, Volume, text};
 use crate::library::{self, INVALID_MAP, bytes, done};

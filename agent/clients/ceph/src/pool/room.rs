@@ -7,8 +7,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use trilith_core::node::ceph::pools::answer::Reply;
-use trilith_core::node::ceph::space::{Space, Writer, questions};
+use trilith_node::ceph::pools::answer::Reply;
+use trilith_node::ceph::space::{Space, Writer, questions};
 
 use super::{Pool, Volume};
 use crate::{command, library};

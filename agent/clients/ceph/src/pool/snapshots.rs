@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
 use std::{io, ptr};
 
-use trilith_core::cluster::backups::snapshots::target;
+use trilith_protocol::volumes::snapshots::target;
 
 use super::{Mode, ORDER, Pool, Volume, text, verified};
 use crate::library::{self, GroupOrigin, SnapshotEntry, done};

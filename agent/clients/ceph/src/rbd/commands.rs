@@ -11,10 +11,10 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::{Value, json};
-use trilith_core::cluster::vms::storage::Command;
-use trilith_core::node::ceph::pools::answer::Reply;
-use trilith_core::node::ceph::space::Writer;
-use trilith_core::types::vms::volumes::SNAPSHOT;
+use trilith_node::ceph::pools::answer::Reply;
+use trilith_node::ceph::space::Writer;
+use trilith_protocol::volumes::Command;
+use trilith_types::vms::volumes::SNAPSHOT;
 
 use super::pool::{Mode, Pool, Volume};
 use order::{Order, Turn};

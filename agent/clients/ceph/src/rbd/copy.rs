@@ -7,7 +7,7 @@ use std::os::fd::AsFd as _;
 use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 
-use trilith_core::node::ceph::space::Writer;
+use trilith_node::ceph::space::Writer;
 
 use super::commands;
 use super::pool::{ORDER, Pool};

@@ -1,10 +1,10 @@
 //! `trilith-rbd`: creates, clones, fills and removes volumes in Ceph's pool for VMs, through librbd.
 //!
 //! - `trilith-rbd USER` carries out commands from its input, one object of JSON in each line
-//!   ([`trilith_core::cluster::vms::storage::Command`]), and answers each with a line, in the same order
-//!   ([`trilith_core::node::ceph::pools::answer::Reply`]).
+//!   ([`trilith_protocol::volumes::Command`]), and answers each with a line, in the same order
+//!   ([`trilith_node::ceph::pools::answer::Reply`]).
 //! - `trilith-rbd USER jobs` carries out lists of commands independently of each other, and reports their progress
-//!   ([`trilith_core::cluster::vms::storage::jobs`]).
+//!   ([`trilith_cluster::vms::storage::jobs`]).
 //! - `trilith-rbd USER import VOLUME SIZE` fills a volume from its input. Each second, it prints how many bytes it has
 //!   read.
 //! - `trilith-rbd USER export VOLUME` writes the content of a volume to its output. It and `send` also read
@@ -29,7 +29,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use trilith_ceph::pool::{self, Pool};
-use trilith_core::cluster::vms::storage::NO_ROOM;
+use trilith_protocol::volumes::NO_ROOM;
 
 /// Wrong arguments (sysexits.h).
 const USAGE: u8 = 64;

@@ -5,9 +5,8 @@
 
 use std::io::{self, BufRead, ErrorKind, Read as _};
 
-use trilith_core::cluster::vms::api::check::{SECTOR, is_disk_size};
-
-use trilith_core::node::ceph::space::Writer;
+use trilith_node::ceph::space::Writer;
+use trilith_protocol::volumes::{SECTOR, is_disk_size};
 
 use super::pool::{Mode, ORDER, Pool};
 

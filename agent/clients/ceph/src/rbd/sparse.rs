@@ -8,8 +8,8 @@ use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::thread;
 use std::time::Instant;
 
-use trilith_core::cluster::vms::extents::{self, HEADER};
-use trilith_core::node::ceph::space::Writer;
+use trilith_node::ceph::space::Writer;
+use trilith_protocol::volumes::extents::{self, HEADER};
 
 use super::copy::{AT_ONCE, PERIOD, result};
 use super::pool::{Mode, ORDER, Pool, Volume};

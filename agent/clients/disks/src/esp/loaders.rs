@@ -10,8 +10,8 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
-use trilith_core::lifecycle::update::{Loader, Loaders};
-use trilith_core::types::names::Sha256;
+use trilith_lifecycle::update::{Loader, Loaders};
+use trilith_types::names::Sha256;
 
 use super::systems::{STAGED, digest};
 use super::{LOADERS, UNFINISHED, fill, give_name, is_same, make_folder, settle, shown};

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
-use trilith_core::types::names::RootHash;
+use trilith_types::names::RootHash;
 
 use super::{EDITION, KEYS, LOADERS, MEDIUM, SETTINGS, SYSTEMS, copy, files, is_same};
 use crate::mounted::{Mounted, Way};

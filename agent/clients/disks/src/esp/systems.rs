@@ -10,10 +10,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use aws_lc_rs::digest::{Context, SHA256};
-use trilith_core::lifecycle::boot::Name;
-use trilith_core::lifecycle::update::{Place, System};
-use trilith_core::types::names::{RootHash, Sha256, hex};
-use trilith_core::types::version::Version;
+use trilith_lifecycle::boot::Name;
+use trilith_lifecycle::update::{Place, System};
+use trilith_types::names::{RootHash, Sha256, hex};
+use trilith_types::version::Version;
 
 use super::{PIECE, SYSTEMS, UNFINISHED, files, give_name, is_same, is_system, root_of, settle};
 use super::{shown, write_beside};

@@ -7,9 +7,9 @@ use anyhow::{Context as _, Result};
 use gpt::GptConfig;
 use gpt::mbr::ProtectiveMBR;
 use gpt::partition::Partition;
-use trilith_core::lifecycle::boot::ROOT_TYPE;
-use trilith_core::lifecycle::slots::{EMPTY, OSD, TREE};
-use trilith_core::node::ceph::osds::layout::Area;
+use trilith_lifecycle::boot::ROOT_TYPE;
+use trilith_lifecycle::slots::{EMPTY, OSD, TREE};
+use trilith_node::ceph::osds::layout::Area;
 use uuid::Uuid;
 
 use super::{Later, part, sector};

@@ -1,13 +1,14 @@
 //! The transactions of an import, from its first round to its VM.
 
-use trilith_core::cluster::networks::cards::check_nodes;
-use trilith_core::cluster::networks::ports::check_macs;
-use trilith_core::cluster::records::{Key, Refusal, Snapshot, Table, Transaction, Versioned};
-use trilith_core::cluster::vms::Vm;
-use trilith_core::cluster::vms::api::check;
-use trilith_core::cluster::vms::changes::{Cluster, Draft, places};
-use trilith_core::types::names::{BadValue, VmName};
-use trilith_core::types::vms::Power;
+use trilith_cluster::networks::cards::check_nodes;
+use trilith_cluster::networks::ports::check_macs;
+use trilith_cluster::records::{Key, Refusal, Snapshot, Table, Transaction, Versioned};
+use trilith_cluster::vms::Vm;
+use trilith_cluster::vms::api::check;
+use trilith_cluster::vms::changes::{Cluster, Draft, places};
+use trilith_protocol::volumes::SECTOR;
+use trilith_types::names::{BadValue, VmName};
+use trilith_types::vms::Power;
 
 use super::{Import, Progress, Round};
 
@@ -126,7 +127,7 @@ pub fn remove(imports: &Imports, import: &Import) -> Result<Transaction, Refusal
 fn placed(cluster: Cluster<'_>, import: &Import) -> Result<Vm, Refusal> {
     let (records, mut spec) = (cluster.records, import.round.spec.clone());
     is_new(records, import)?;
-    spec.disks.iter_mut().for_each(|disk| disk.size = disk.size.max(check::SECTOR));
+    spec.disks.iter_mut().for_each(|disk| disk.size = disk.size.max(SECTOR));
     cluster.check(|known| check::new(&spec, known))?;
     let node = places::choose(cluster, (&spec, 1), &places::vms(records))?.pop();
     let node = node.unwrap_or(cluster.settings.node);

@@ -1,7 +1,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use fastrand::Rng;
-use trilith_core::types::backups::{DAY, Keep};
+use trilith_types::backups::{DAY, Keep};
 
 use super::site::{Disk, Site, count, header};
 use crate::{BLOCK, Fault, SECTOR, intact};

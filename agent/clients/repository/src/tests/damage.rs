@@ -2,7 +2,7 @@ use std::fs;
 use std::sync::Mutex;
 
 use fastrand::Rng;
-use trilith_core::types::backups::Keep;
+use trilith_types::backups::Keep;
 
 use super::site::{Blocks, Disk, Site, count, header, keep};
 use crate::format::Kind;

@@ -2,7 +2,7 @@ use std::collections::BTreeMap;
 use std::fs;
 
 use fastrand::Rng;
-use trilith_core::types::backups::Keep;
+use trilith_types::backups::Keep;
 
 use super::site::{Blocks, Disk, Site, count, header};
 use crate::format::Kind;

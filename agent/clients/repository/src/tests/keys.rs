@@ -1,7 +1,7 @@
 use std::fs;
 
 use fastrand::Rng;
-use trilith_core::types::backups::Keep;
+use trilith_types::backups::Keep;
 
 use super::site::{Disk, Site, count, header};
 use crate::cipher::Cipher;

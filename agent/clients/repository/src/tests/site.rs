@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 use anyhow::Result;
 use fastrand::Rng;
 use tempfile::TempDir;
-use trilith_core::cluster::backups::{BackupId, Header};
+use trilith_cluster::backups::{BackupId, Header};
 
 use crate::{BLOCK, Folder, Meter, Repository, SECTOR, Seal, Source, Store, Walk};
 

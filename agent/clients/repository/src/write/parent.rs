@@ -1,7 +1,7 @@
 //! The backup whose unchanged data a new one shares.
 
 use anyhow::{Context as _, Result, bail, ensure};
-use trilith_core::cluster::backups::BackupId;
+use trilith_cluster::backups::BackupId;
 
 use super::{is_due, tries};
 use crate::cipher::SMALLEST;

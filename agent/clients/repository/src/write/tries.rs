@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 
 use anyhow::{Context as _, Result, ensure};
-use trilith_core::cluster::backups::{BackupId, FILES};
+use trilith_cluster::backups::{BackupId, FILES};
 
 use super::OVERTAKEN;
 use crate::Repository;

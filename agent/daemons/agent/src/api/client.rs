@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use axum::body::Body;
 use axum::http::{Request, StatusCode};
 use tokio::net::UnixStream;
-use trilith_core::types::status::NodeStatus;
 use trilith_http::BodyError;
+use trilith_types::status::NodeStatus;
 
 use super::Ask;
 

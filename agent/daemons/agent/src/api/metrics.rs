@@ -3,7 +3,7 @@
 
 use std::fmt::{Display, Write as _};
 
-use trilith_core::types::status::{NodeStatus, State, SubjectStatus};
+use trilith_types::status::{NodeStatus, State, SubjectStatus};
 
 /// Every metric of the node.
 pub(super) fn render(status: &NodeStatus) -> String {

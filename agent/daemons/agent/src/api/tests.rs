@@ -1,11 +1,11 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use trilith_core::config::secrets::needs::Needs;
-use trilith_core::config::secrets::redact::Redactor;
-use trilith_core::config::secrets::{NodeSecrets, Secret};
-use trilith_core::types::problem::Problem;
-use trilith_core::types::status::{BundleStatus, Details, Faults, NodeIdentity, State as Stand};
+use trilith_config::secrets::needs::Needs;
+use trilith_config::secrets::redact::Redactor;
+use trilith_config::secrets::{NodeSecrets, Secret};
+use trilith_types::problem::Problem;
+use trilith_types::status::{BundleStatus, Details, Faults, NodeIdentity, State as Stand};
 
 use super::*;
 use crate::report::Report;

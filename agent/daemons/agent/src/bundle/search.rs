@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
-use trilith_core::config::bundle::edition::{self, Known, Offer};
-use trilith_core::config::bundle::{Bundle, Edition};
-use trilith_core::node::identity::{self, Machine, Mark};
-use trilith_core::node::quorum::growth;
-use trilith_core::node::zookeeper;
-use trilith_core::types::problem::Problem;
+use trilith_config::bundle::Bundle;
+use trilith_config::edition::{self, Edition, Known, Offer};
+use trilith_node::identity::{self, Machine, Mark};
+use trilith_node::quorum::growth;
+use trilith_node::zookeeper;
+use trilith_types::problem::Problem;
 
 use super::{Found, Reading, bad, judge};
 use crate::error::chain;

@@ -14,11 +14,11 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use tokio::sync::watch;
 use tracing::warn;
-use trilith_core::cluster::apply::pending::{PATH, to_ask};
-use trilith_core::config::bundle::Edition;
-use trilith_core::config::pending_bundle::PendingBundle;
-use trilith_core::node::peers::PORT;
-use trilith_core::types::names::NodeId;
+use trilith_cluster::apply::pending::{PATH, to_ask};
+use trilith_config::edition::Edition;
+use trilith_config::pending_bundle::PendingBundle;
+use trilith_node::peers::PORT;
+use trilith_types::names::NodeId;
 
 use super::{Access, Change, Refusal};
 use crate::error::chain;

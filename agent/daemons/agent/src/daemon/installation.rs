@@ -4,8 +4,8 @@
 
 use std::path::Path;
 
-use trilith_core::config::secrets::Secret;
-use trilith_core::lifecycle::install::{FOLDER, REQUEST, STATE, progress};
+use trilith_config::secrets::Secret;
+use trilith_lifecycle::install::{FOLDER, REQUEST, STATE, progress};
 
 use crate::bundle::{Assignment, in_memory};
 use crate::system::files::{self, FileError, Ids, Staged, Watched};

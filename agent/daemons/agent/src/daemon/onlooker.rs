@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use tracing::{info, warn};
-use trilith_core::node::hardware_report::HardwareReport;
-use trilith_core::node::identity::Machine;
-use trilith_core::node::network::{Desired, Network, ObservedLink};
+use trilith_node::hardware_report::HardwareReport;
+use trilith_node::identity::Machine;
+use trilith_node::network::{Desired, Network, ObservedLink};
 
 use super::installation::Installation;
 use crate::bundle::Found;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use tracing::warn;
-use trilith_core::lifecycle::health_check::{RUN, STATE};
-use trilith_core::types::status::trial::{TrialReport, TrialState};
+use trilith_lifecycle::health_check::{RUN, STATE};
+use trilith_types::status::trial::{TrialReport, TrialState};
 
 use crate::error::chain;
 use crate::report::Report;

@@ -3,8 +3,8 @@
 
 use std::path::Path;
 
-use trilith_core::lifecycle::update::STATE;
-use trilith_core::types::status::update::State;
+use trilith_lifecycle::update::STATE;
+use trilith_types::status::update::State;
 
 use crate::system::files::{self, FileError, Watched};
 

@@ -1,5 +1,5 @@
-use trilith_core::config::secrets::needs::Needs;
-use trilith_core::config::secrets::{NodeSecrets, Secret};
+use trilith_config::secrets::needs::Needs;
+use trilith_config::secrets::{NodeSecrets, Secret};
 
 use super::*;
 

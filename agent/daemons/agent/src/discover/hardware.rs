@@ -6,10 +6,10 @@ use std::net::IpAddr;
 
 use axum::Json;
 use axum::http::StatusCode;
-use trilith_core::cluster::discover::{Card, Server};
-use trilith_core::node::network::{Desired, Network, ObservedAddress, ObservedKind, ObservedLink};
 use trilith_disks::block::{Device, Devices};
 use trilith_disks::candidate;
+use trilith_node::network::{Desired, Network, ObservedAddress, ObservedKind, ObservedLink};
+use trilith_protocol::discover::{Card, Server};
 
 use crate::configuration::Refusal;
 use crate::error::chain;

@@ -10,10 +10,10 @@ use axum::http::{HeaderValue, Request, Response, StatusCode};
 use hyper::body::Incoming;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
-use trilith_core::node::peers::{Facts, PORT, Peer, VERSION};
-use trilith_core::types::backoff::Backoff;
-use trilith_core::types::status::NodeStatus;
 use trilith_http::BodyError;
+use trilith_node::peers::{Facts, PORT, Peer, VERSION};
+use trilith_types::backoff::Backoff;
+use trilith_types::status::NodeStatus;
 
 use super::http::{self, AskError};
 use super::{Dialer, PeerViews, server, tls};

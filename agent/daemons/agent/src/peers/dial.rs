@@ -12,10 +12,10 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
-use trilith_core::lifecycle::update::peers::{Node, Nodes};
-use trilith_core::node::peers::{Members, Peer};
-use trilith_core::types::names::NodeId;
 use trilith_http::listen::probe;
+use trilith_lifecycle::update::peers::{Node, Nodes};
+use trilith_node::peers::{Members, Peer};
+use trilith_types::names::NodeId;
 
 use super::Membership;
 use super::tls::{self, IdentityError};

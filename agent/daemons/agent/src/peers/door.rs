@@ -19,9 +19,9 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tracing::{info, warn};
-use trilith_core::config::operators::Operator;
-use trilith_core::types::names::NodeId;
+use trilith_config::operators::Operator;
 use trilith_http::listen::{AGAIN, BUSY_HANDSHAKE, HANDSHAKES, Handshakes, IDLE, bind};
+use trilith_types::names::NodeId;
 
 use super::tls;
 use crate::error::chain;

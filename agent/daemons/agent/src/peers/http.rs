@@ -8,8 +8,8 @@ use axum::http::{HeaderValue, Request, Response, StatusCode};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::SendRequest;
 use tokio::time::timeout;
-use trilith_core::types::names::NodeId;
 use trilith_http::BodyError;
+use trilith_types::names::NodeId;
 
 use super::{DialError, Dialer, tls};
 

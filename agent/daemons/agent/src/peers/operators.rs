@@ -15,11 +15,11 @@ use axum::{Extension, Router};
 use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
 use tracing::info;
-use trilith_core::cluster::access::operators::FILE;
-use trilith_core::cluster::history::Entry;
-use trilith_core::config::operators::{Operator, PORT, who};
-use trilith_core::config::secrets::certificate::Certificate;
-use trilith_core::lifecycle::update::source;
+use trilith_cluster::access::operators::FILE;
+use trilith_cluster::history::Entry;
+use trilith_config::operators::{Operator, PORT, who};
+use trilith_config::secrets::certificate::Certificate;
+use trilith_lifecycle::update::source;
 
 use super::door::{Client, Judge, Refusal, TlsListener};
 use super::revoked::Revoked;

@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use trilith_core::config::operators::{Operator, person};
+use trilith_config::operators::{Operator, person};
 
 use crate::system::files;
 
@@ -36,7 +36,7 @@ impl Revoked {
 mod tests {
     use std::fs;
 
-    use trilith_core::config::operators::Right;
+    use trilith_config::operators::Right;
 
     use super::*;
 

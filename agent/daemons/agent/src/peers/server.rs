@@ -22,9 +22,9 @@ use rustls::pki_types::CertificateDer;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
-use trilith_core::node::peers::{Facts, Members, PORT};
-use trilith_core::types::names::NodeId;
-use trilith_core::types::status::NodeStatus;
+use trilith_node::peers::{Facts, Members, PORT};
+use trilith_types::names::NodeId;
+use trilith_types::status::NodeStatus;
 
 use super::door::{Client, TlsListener};
 use super::tls;

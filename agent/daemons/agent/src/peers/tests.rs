@@ -8,10 +8,10 @@ use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DistinguishedName, DnType,
     ExtendedKeyUsagePurpose, IsCa, KeyPair,
 };
-use trilith_core::config::secrets::Secret;
-use trilith_core::node::peers::Peer;
-use trilith_core::types::names::NodeName;
-use trilith_core::types::status::{BundleStatus, NodeIdentity, State};
+use trilith_config::secrets::Secret;
+use trilith_node::peers::Peer;
+use trilith_types::names::NodeName;
+use trilith_types::status::{BundleStatus, NodeIdentity, State};
 
 use super::*;
 

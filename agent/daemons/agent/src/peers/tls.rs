@@ -13,9 +13,9 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::server::{NoServerSessionStorage, VerifierBuilderError, WebPkiClientVerifier};
 use rustls::version::TLS13;
 use rustls::{AlertDescription, CertificateError, ClientConfig, RootCertStore, ServerConfig};
-use trilith_core::config::secrets::Identity;
-use trilith_core::node::peers::Members;
-use trilith_core::types::names::NodeId;
+use trilith_config::secrets::Identity;
+use trilith_node::peers::Members;
+use trilith_types::names::NodeId;
 
 /// An unusable certificate, key or authority.
 #[derive(Debug, thiserror::Error)]

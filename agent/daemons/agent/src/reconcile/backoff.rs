@@ -9,7 +9,7 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use trilith_core::types::backoff;
+use trilith_types::backoff;
 
 /// The first pause after a pass that did not converge, and after the first attempt of a step.
 const FIRST: Duration = Duration::from_millis(250);

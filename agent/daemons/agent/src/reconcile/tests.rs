@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use tokio::sync::Notify;
 use tokio::task::LocalSet;
-use trilith_core::types::status::{NodeStatus, SubjectStatus};
+use trilith_types::status::{NodeStatus, SubjectStatus};
 
 use super::*;
 use crate::report::Report;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use sd_notify::NotifyState;
 use tokio::time::{MissedTickBehavior, interval};
 use tracing::{debug, warn};
-use trilith_core::types::status::{NodeStatus, State};
+use trilith_types::status::{NodeStatus, State};
 
 use crate::watchdog::Pulses;
 
@@ -116,8 +116,8 @@ fn send(state: &[NotifyState<'_>]) {
 
 #[cfg(test)]
 mod tests {
-    use trilith_core::types::problem::Problem;
-    use trilith_core::types::status::{BundleStatus, SubjectStatus};
+    use trilith_types::problem::Problem;
+    use trilith_types::status::{BundleStatus, SubjectStatus};
 
     use super::*;
 

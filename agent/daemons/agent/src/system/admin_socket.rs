@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 use tokio::time::timeout;
-use trilith_core::types::answers::{LONGEST, TooLong};
+use trilith_types::answers::{LONGEST, TooLong};
 
 /// The folder of the admin sockets (Ceph's option `admin socket`).
 pub(super) const FOLDER: &str = "/run/ceph";

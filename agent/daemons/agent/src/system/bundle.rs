@@ -2,13 +2,13 @@
 
 use std::path::{Path, PathBuf};
 
-use trilith_core::cluster::discover;
-use trilith_core::config::sealed_bundle;
-use trilith_core::config::secrets::Identity;
-use trilith_core::lifecycle::boot;
-use trilith_core::lifecycle::var_disk::Outcome;
-use trilith_core::node::identity::Offer;
-use trilith_core::types::names::EndorsementKey;
+use trilith_config::sealed_bundle;
+use trilith_config::secrets::Identity;
+use trilith_lifecycle::boot;
+use trilith_lifecycle::var_disk::Outcome;
+use trilith_node::identity::Offer;
+use trilith_protocol::discover;
+use trilith_types::names::EndorsementKey;
 
 use super::files::{self, ANYTHING, FileError};
 

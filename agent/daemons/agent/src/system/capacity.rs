@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use trilith_core::node::ceph::osds;
-use trilith_core::node::services::Capacity;
+use trilith_node::ceph::osds;
+use trilith_node::services::Capacity;
 
 /// Reads the capacity from the kernel. Unknown values limit nothing.
 pub(crate) fn look() -> Capacity {

@@ -9,20 +9,20 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::Instant;
-use trilith_core::node::ceph::osds::ACTIVE;
-use trilith_core::node::ceph::rebuild::{FOUND, SEARCH};
-use trilith_core::node::ceph::{
+use trilith_node::ceph::osds::ACTIVE;
+use trilith_node::ceph::rebuild::{FOUND, SEARCH};
+use trilith_node::ceph::{
     Ceph, Desired, MANAGER_PERMIT, MONITOR_PERMIT, MONITORS, Monitor, Observed, SURVIVORS, Step,
     Store, answer,
 };
-use trilith_core::node::quorum::Others;
-use trilith_core::node::quorum::rejoin::GRACE;
-use trilith_core::node::quorum::restart_lock::Seen;
-use trilith_core::node::services::OnChange;
-use trilith_core::node::services::owned::PENDING;
-use trilith_core::node::services::owned::ceph::MONITOR;
-use trilith_core::types::names::NodeName;
-use trilith_core::types::subject::Subject as _;
+use trilith_node::quorum::Others;
+use trilith_node::quorum::rejoin::GRACE;
+use trilith_node::quorum::restart_lock::Seen;
+use trilith_node::services::OnChange;
+use trilith_node::services::owned::PENDING;
+use trilith_node::services::owned::ceph::MONITOR;
+use trilith_types::names::NodeName;
+use trilith_types::subject::Subject as _;
 
 use super::files::{self, FileError, Watched};
 use super::osds::{load, store};

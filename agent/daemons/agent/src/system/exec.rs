@@ -10,7 +10,7 @@ use tokio::io::{
 };
 use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::timeout;
-use trilith_core::types::answers::{LONGEST, TooLong};
+use trilith_types::answers::{LONGEST, TooLong};
 
 #[cfg(test)]
 mod tests;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use trilith_core::node::hardware_report::Firmware;
+use trilith_node::hardware_report::Firmware;
 
 /// Reads the data. It is empty, without an error, if the machine has no SMBIOS or the agent may not read it.
 pub(crate) fn read() -> Firmware {

@@ -12,11 +12,11 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::Instant;
-use trilith_core::node::frr::{Desired, Frr, Observed, Remote, answer};
-use trilith_core::node::services::Services;
-use trilith_core::types::names::NodeId;
-use trilith_core::types::status::{NodeStatus, State};
-use trilith_core::types::subject::Subject as _;
+use trilith_node::frr::{Desired, Frr, Observed, Remote, answer};
+use trilith_node::services::Services;
+use trilith_types::names::NodeId;
+use trilith_types::status::{NodeStatus, State};
+use trilith_types::subject::Subject as _;
 
 use super::exec::{self, ExecError};
 use crate::error::chain;
@@ -134,7 +134,7 @@ impl Host<Frr> for Router {
 #[cfg(test)]
 mod tests {
     use tokio::time::timeout;
-    use trilith_core::types::status::SubjectStatus;
+    use trilith_types::status::SubjectStatus;
 
     use super::*;
 

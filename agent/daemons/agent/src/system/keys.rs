@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::Instant;
-use trilith_core::node::ceph::keys::{Cluster, Desired, Keys, Step, answer};
-use trilith_core::node::ceph::pools::{Replaced, manages};
-use trilith_core::types::status::NodeStatus;
+use trilith_node::ceph::keys::{Cluster, Desired, Keys, Step, answer};
+use trilith_node::ceph::pools::{Replaced, manages};
+use trilith_types::status::NodeStatus;
 
 use super::pools::USER;
 use super::rados;

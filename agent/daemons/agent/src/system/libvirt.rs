@@ -10,11 +10,11 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use trilith_core::node::libvirt::{
-    Answer, Daemon, Desired, Found, KVM, Libvirt, Observed, SECOND_USAGE, Step, StorageSecret,
-    USAGE, Value, usage,
-};
 use trilith_libvirt::value_of;
+use trilith_node::libvirt::{
+    Answer, Daemon, Desired, Found, KVM, Libvirt, Observed, SECOND_USAGE, Step, Value, usage,
+};
+use trilith_node::vms::login::{StorageSecret, USAGE};
 use virt::connect::Connect;
 use virt::error::{Error, ErrorNumber};
 use virt::secret::Secret;

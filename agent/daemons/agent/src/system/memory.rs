@@ -3,9 +3,9 @@
 
 use std::path::{Path, PathBuf};
 
-use trilith_core::config::bundle::Edition;
-use trilith_core::config::credential;
-use trilith_core::lifecycle::efi::entries::NETWORK_FIRST;
+use trilith_config::credential;
+use trilith_config::edition::Edition;
+use trilith_lifecycle::efi::entries::NETWORK_FIRST;
 
 use super::credentials::{CredentialError, Credentials};
 use super::files::{self, FileError, Ids, Staged};

@@ -21,8 +21,8 @@ use std::time::{Duration, Instant};
 
 use ipnet::IpNet;
 use tracing::debug;
-use trilith_core::node::network::{Desired, Network, Observed, Probe, Step, sysctl_paths};
-use trilith_core::types::names::IfName;
+use trilith_node::network::{Desired, Network, Observed, Probe, Step, sysctl_paths};
+use trilith_types::names::IfName;
 
 use crate::reconcile::{Host, HostError};
 use arp::ArpError;

@@ -8,13 +8,11 @@ use futures_util::future::join_all;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
-use trilith_core::lifecycle::disks::{Block, Facts};
-use trilith_core::node::ceph::osds::crashes::DOWN;
-use trilith_core::node::ceph::osds::records::{EXTENSION, RECORDS, USED_UP};
-use trilith_core::node::ceph::osds::removal::{PROGRESS, Stage};
-use trilith_core::node::ceph::osds::{
-    Desired, FOLDER, Observed, Osds, PREFIX, Request, Step, UNITS,
-};
+use trilith_lifecycle::disks::{Block, Facts};
+use trilith_node::ceph::osds::crashes::DOWN;
+use trilith_node::ceph::osds::records::{EXTENSION, RECORDS, USED_UP};
+use trilith_node::ceph::osds::removal::{PROGRESS, Stage};
+use trilith_node::ceph::osds::{Desired, FOLDER, Observed, Osds, PREFIX, Request, Step, UNITS};
 
 use super::admin_socket;
 use super::files::{self, ANYTHING, FileError, Watched};

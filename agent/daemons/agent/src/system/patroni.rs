@@ -16,15 +16,15 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_rustls::client::TlsStream;
-use trilith_core::lifecycle::versions::HOLD;
-use trilith_core::node::patroni::{
+use trilith_lifecycle::versions::HOLD;
+use trilith_node::patroni::{
     Answer, Behind, Change, Desired, Observed, PERMIT, PORT, Patroni, Server, Step,
 };
-use trilith_core::node::quorum::{self, Others, PeerReport};
-use trilith_core::node::zookeeper::ZooKeeper;
-use trilith_core::types::names::NodeId;
-use trilith_core::types::status::NodeStatus;
-use trilith_core::types::subject::Subject as _;
+use trilith_node::quorum::{self, Others, PeerReport};
+use trilith_node::zookeeper::ZooKeeper;
+use trilith_types::names::NodeId;
+use trilith_types::status::NodeStatus;
+use trilith_types::subject::Subject as _;
 
 use super::files::{self, Watched};
 use super::restart_lock::RestartLock;

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use trilith_core::config::pending_bundle::PendingBundle;
-use trilith_core::types::names::NodeId;
+use trilith_config::pending_bundle::PendingBundle;
+use trilith_types::names::NodeId;
 
 use super::files::{self, FileError, Ids, Staged};
 
@@ -52,7 +52,7 @@ impl PendingBundles {
 
 #[cfg(test)]
 mod tests {
-    use trilith_core::config::bundle::Edition;
+    use trilith_config::edition::Edition;
 
     use super::*;
 

@@ -7,14 +7,14 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::warn;
-use trilith_core::lifecycle::versions::{CEPH_VERSION, Major};
-use trilith_core::node::ceph::groups::is_serving;
-use trilith_core::node::ceph::osds::ACTIVE;
-use trilith_core::node::ceph::pools::health::{AGES, Ages};
-use trilith_core::node::ceph::pools::{
+use trilith_lifecycle::versions::{CEPH_VERSION, Major};
+use trilith_node::ceph::groups::is_serving;
+use trilith_node::ceph::osds::ACTIVE;
+use trilith_node::ceph::pools::health::{AGES, Ages};
+use trilith_node::ceph::pools::{
     Cluster, Desired, Observed, Pools, Replaced, Step, answer, down, manages, questions,
 };
-use trilith_core::types::status::NodeStatus;
+use trilith_types::status::NodeStatus;
 
 use super::osds::{load, store};
 use super::{files, rados};

@@ -3,8 +3,8 @@
 
 use serde_json::{Value, json};
 use tracing::warn;
-use trilith_core::node::ceph::pools::answer::Reply;
-use trilith_core::node::ceph::pools::is_missed;
+use trilith_node::ceph::pools::answer::Reply;
+use trilith_node::ceph::pools::is_missed;
 
 use super::exec::{self, ExecError};
 use crate::error::chain;

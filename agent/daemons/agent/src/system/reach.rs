@@ -13,10 +13,10 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
-use trilith_core::cluster::selftest::probes::{Link, Route};
-use trilith_core::node::peers::PORT;
-use trilith_core::node::reach::{self, Contact, Target};
-use trilith_core::types::problem::Problem;
+use trilith_cluster::selftest::probes::{Link, Route};
+use trilith_node::peers::PORT;
+use trilith_node::reach::{self, Contact, Target};
+use trilith_types::problem::Problem;
 
 use super::netlink::is_resolved;
 

@@ -10,9 +10,9 @@ use aws_lc_rs::digest::{Context, SHA256};
 use nix::sys::statvfs::statvfs;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use trilith_core::lifecycle::update::fixes::Fixes;
-use trilith_core::lifecycle::update::source::{Listing, Missing, Plan, Refusal, Stored};
-use trilith_core::types::names::{Sha256, hex};
+use trilith_lifecycle::update::fixes::Fixes;
+use trilith_lifecycle::update::source::{Listing, Missing, Plan, Refusal, Stored};
+use trilith_types::names::{Sha256, hex};
 
 /// The listing that is served.
 const LISTING: &str = "listing.json";
@@ -215,7 +215,7 @@ fn sha256(path: &Path) -> io::Result<String> {
 
 #[cfg(test)]
 mod tests {
-    use trilith_core::lifecycle::update::source;
+    use trilith_lifecycle::update::source;
 
     use super::*;
 

@@ -4,9 +4,9 @@
 use std::hash::{BuildHasher as _, Hasher as _, RandomState};
 use std::path::{Path, PathBuf};
 
-use trilith_core::node::quorum::restart_lock::{self, Seen, Step};
-use trilith_core::node::services::owned;
-use trilith_core::types::status::restart_lock::LockState;
+use trilith_node::quorum::restart_lock::{self, Seen, Step};
+use trilith_node::services::owned;
+use trilith_types::status::restart_lock::LockState;
 
 use super::files::{self, ANYTHING, FileError};
 
@@ -79,8 +79,8 @@ fn random() -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use trilith_core::types::names::NodeId;
-    use trilith_core::types::status::restart_lock::Vote;
+    use trilith_types::names::NodeId;
+    use trilith_types::status::restart_lock::Vote;
 
     use super::*;
 

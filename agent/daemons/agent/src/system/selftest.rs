@@ -13,10 +13,10 @@ use serde_json::json;
 use tokio::net::UnixStream;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
-use trilith_core::cluster::keeper::guard;
-use trilith_core::cluster::selftest::probes::{Host, WORST_OSD, Writes};
-use trilith_core::types::architecture::Architecture;
-use trilith_core::types::status::values::{Osd, OsdState};
+use trilith_cluster::selftest::probes::{Host, WORST_OSD, Writes};
+use trilith_protocol::keeper::guard;
+use trilith_types::architecture::Architecture;
+use trilith_types::status::values::{Osd, OsdState};
 
 use super::admin_socket::{self, SocketError};
 use crate::error::chain;

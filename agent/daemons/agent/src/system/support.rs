@@ -1,7 +1,7 @@
 //! The parts of a support bundle besides status, journal, network and disks: the output of programs, and files. Files
 //! whose purpose is to hold secrets are excluded, and the caller removes secrets from the rest.
 
-use trilith_core::node::diagnosis::hardware;
+use trilith_node::diagnosis::hardware;
 
 /// The source of a part.
 #[derive(Debug, Clone, Copy)]

@@ -8,9 +8,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use trilith_core::node::services::{
-    Desired, DesiredUnit, Manager, Observed, Services, Step, UnitName,
-};
+use trilith_node::services::{Desired, DesiredUnit, Manager, Observed, Services, Step, UnitName};
 
 use super::files::{FileError, Watched};
 use crate::error::chain;

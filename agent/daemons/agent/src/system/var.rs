@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use nix::sys::statvfs::statvfs;
 use tokio::time::Instant;
-use trilith_core::lifecycle::mirror;
-use trilith_core::node::var_space::{
+use trilith_lifecycle::mirror;
+use trilith_node::var_space::{
     CLEANED, Desired, ENCRYPTION, Entry, FOLDER, Observed, Remove, Var, WATCHED,
 };
 

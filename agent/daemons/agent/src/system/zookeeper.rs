@@ -12,16 +12,16 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tokio_rustls::client::TlsStream;
-use trilith_core::node::ceph::MONITORS;
-use trilith_core::node::quorum::rejoin::GRACE;
-use trilith_core::node::quorum::{self, Others};
-use trilith_core::node::services::owned::zookeeper::CONFIG;
-use trilith_core::node::zookeeper::{
+use trilith_node::ceph::MONITORS;
+use trilith_node::quorum::rejoin::GRACE;
+use trilith_node::quorum::{self, Others};
+use trilith_node::services::owned::zookeeper::CONFIG;
+use trilith_node::zookeeper::{
     DIRECTORY, Desired, Directory, Observed, PERMIT, Server, Step, ZooKeeper, answer,
 };
-use trilith_core::types::names::NodeId;
-use trilith_core::types::status::ServiceRole;
-use trilith_core::types::subject::Subject as _;
+use trilith_types::names::NodeId;
+use trilith_types::status::ServiceRole;
+use trilith_types::subject::Subject as _;
 
 use super::files::{self, FileError, Ids, Watched};
 use super::restart_lock::RestartLock;

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use trilith_core::cluster::backups::changes::replace::permits;
-use trilith_core::cluster::keeper::watches::LONGEST;
-use trilith_core::cluster::vms::Volumes;
-use trilith_core::cluster::vms::changes::snapshot::answers;
-use trilith_core::cluster::vms::snapshots::Witnesses;
-use trilith_core::types::names::VmId;
+use trilith_cluster::vms::Volumes;
+use trilith_cluster::vms::changes::restores::permits;
+use trilith_cluster::vms::changes::snapshot::answers;
+use trilith_cluster::vms::snapshots::Witnesses;
+use trilith_protocol::keeper::watches::LONGEST;
+use trilith_types::names::VmId;
 use trilith_zookeeper::{is_large, longest_pause, size};
 
 use crate::records::{Handle, Records};

@@ -7,18 +7,18 @@ use std::slice;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::json;
 use tokio::sync::{Semaphore, SemaphorePermit};
-use trilith_core::cluster::backups::changes::{jobs_of, restore};
-use trilith_core::cluster::backups::items::{self, Object};
-use trilith_core::cluster::backups::jobs::{Job, Work};
-use trilith_core::cluster::backups::orders::{Order, Prepared};
-use trilith_core::cluster::backups::{Header, RECORDS, STATE, snapshots};
-use trilith_core::cluster::vms::Vm;
-use trilith_core::cluster::vms::changes::snapshot::{answers, saved};
-use trilith_core::cluster::vms::changes::volumes::may_grow;
-use trilith_core::cluster::vms::snapshots::freezes::Freeze;
-use trilith_core::cluster::vms::snapshots::{Action, Snapshot};
-use trilith_core::types::names::{BackupName, VmId};
-use trilith_core::types::vms::volumes;
+use trilith_cluster::backups::changes::{jobs_of, restore};
+use trilith_cluster::backups::items::{self, Object};
+use trilith_cluster::backups::jobs::{Job, Work};
+use trilith_cluster::backups::orders::{Order, Prepared};
+use trilith_cluster::backups::{Header, RECORDS, STATE, snapshots};
+use trilith_cluster::vms::Vm;
+use trilith_cluster::vms::changes::snapshot::{answers, saved};
+use trilith_cluster::vms::changes::volumes::may_grow;
+use trilith_cluster::vms::snapshots::Action;
+use trilith_protocol::volumes::snapshots::{Freeze, Snapshot};
+use trilith_types::names::{BackupName, VmId};
+use trilith_types::vms::volumes;
 
 use super::busy;
 use super::groups::{PATIENCE, all as existing, delete, freeze, guarded, idle, operate, protected};
@@ -123,7 +123,10 @@ impl VmBackup<'_> {
         let former =
             all.iter().filter_map(|it| snapshots::former_target(it.name.as_str(), declared.keys()));
         self.unclean = former.map(str::to_owned).collect();
-        all.retain(|it| snapshots::target(it.name.as_str()) == Some(job.target.as_str()));
+        all.retain(|it| {
+            trilith_protocol::volumes::snapshots::target(it.name.as_str())
+                == Some(job.target.as_str())
+        });
         self.unclean.extend((!all.is_empty()).then(|| job.target.to_string()));
         let mut snapshot = if let Some(found) = all.into_iter().find(|it| it.name == new.name) {
             found

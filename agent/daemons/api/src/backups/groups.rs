@@ -3,16 +3,15 @@
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 
-use trilith_core::cluster::backups::snapshots;
-use trilith_core::cluster::records::Refusal;
-use trilith_core::cluster::vms::changes::snapshot::{answers, freeze_of, ready, silent};
-use trilith_core::cluster::vms::snapshots::Witnesses;
-use trilith_core::cluster::vms::snapshots::freezes::Freeze;
-use trilith_core::cluster::vms::snapshots::{
-    Action, Operation, Snapshot, answer, begun, commands, question, refusal,
+use trilith_cluster::backups::snapshots;
+use trilith_cluster::records::Refusal;
+use trilith_cluster::vms::changes::snapshot::{answers, freeze_of, ready, silent};
+use trilith_cluster::vms::snapshots::{
+    Action, Operation, Witnesses, answer, begun, commands, question, refusal,
 };
-use trilith_core::cluster::vms::{PURGED, Vm, Volumes};
-use trilith_core::types::names::VmId;
+use trilith_cluster::vms::{PURGED, Vm, Volumes};
+use trilith_protocol::volumes::snapshots::{Freeze, Snapshot};
+use trilith_types::names::VmId;
 
 use crate::api::Api;
 use crate::programs;
@@ -67,11 +66,10 @@ pub(crate) async fn delete(
     let stays =
         |vm: &&Vm| vm.volumes != Volumes::Deleted || vm.kept_until.is_some_and(|it| it != PURGED);
     let Some(vm) = records.vm(id).map(|it| &it.value).filter(stays) else { return Ok(()) };
-    for it in all(vm)
-        .await
-        .map_err(Stop::failed)?
-        .into_iter()
-        .filter(|it| snapshots::target(it.name.as_str()) == Some(target))
+    for it in
+        all(vm).await.map_err(Stop::failed)?.into_iter().filter(|it| {
+            trilith_protocol::volumes::snapshots::target(it.name.as_str()) == Some(target)
+        })
     {
         if vm.volumes == Volumes::Deleted {
             // The controller leaves the snapshots of a VM in the trash alone.
@@ -164,7 +162,7 @@ pub(crate) async fn known(vm: &Vm) -> Result<Vec<Snapshot>, WorkError> {
     Ok(all(vm)
         .await?
         .into_iter()
-        .filter(|it| snapshots::target(it.name.as_str()).is_none())
+        .filter(|it| trilith_protocol::volumes::snapshots::target(it.name.as_str()).is_none())
         .collect())
 }
 

@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
-use trilith_core::cluster::backups::changes::{alive, jobs_of};
-use trilith_core::cluster::backups::inventory::{Inventory, writers};
-use trilith_core::cluster::backups::jobs::{self, AUTOMATIC};
-use trilith_core::cluster::backups::orders::Order;
-use trilith_core::cluster::backups::owner::is_foreign;
-use trilith_core::cluster::backups::{Backup, items};
-use trilith_core::cluster::records::Key;
-use trilith_core::types::backups::Location;
-use trilith_core::types::names::BackupName;
+use trilith_cluster::backups::changes::{alive, jobs_of};
+use trilith_cluster::backups::inventory::{Inventory, writers};
+use trilith_cluster::backups::jobs::{self, AUTOMATIC};
+use trilith_cluster::backups::orders::Order;
+use trilith_cluster::backups::owner::is_foreign;
+use trilith_cluster::backups::{Backup, items};
+use trilith_cluster::records::Key;
+use trilith_types::backups::Location;
+use trilith_types::names::BackupName;
 
 use super::{PERIOD, kit, owner, worker};
 use crate::api::{Shared, now};

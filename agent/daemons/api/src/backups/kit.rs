@@ -1,11 +1,11 @@
 //! Copies the recovery kit of this node to the targets.
 
-use trilith_core::cluster::backups::orders::Order;
-use trilith_core::cluster::history::line;
-use trilith_core::cluster::records::Key;
-use trilith_core::config::recovery::Kit;
-use trilith_core::node::services::owned::api::KIT;
-use trilith_core::types::names::BackupName;
+use trilith_cluster::backups::orders::Order;
+use trilith_cluster::problems::line;
+use trilith_cluster::records::Key;
+use trilith_config::recovery::Kit;
+use trilith_node::services::owned::api::KIT;
+use trilith_types::names::BackupName;
 
 use super::worker::ask;
 use crate::api::Api;

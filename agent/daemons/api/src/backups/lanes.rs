@@ -1,4 +1,4 @@
-//! The lanes of this node, which copy the items of jobs ([`trilith_core::cluster::backups::copies`]).
+//! The lanes of this node, which copy the items of jobs ([`trilith_cluster::backups::copies`]).
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -7,15 +7,15 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
-use trilith_core::cluster::backups::changes::{find, jobs_of};
-use trilith_core::cluster::backups::copies::{LANES, Lane, Outcome};
-use trilith_core::cluster::backups::items::{self, Item};
-use trilith_core::cluster::backups::jobs::Job;
-use trilith_core::cluster::backups::orders::Progress;
-use trilith_core::cluster::vms::changes::snapshot::answers;
-use trilith_core::types::backups::Target;
-use trilith_core::types::names::{BackupName, VmId};
+use trilith_cluster::backups::changes::{find, jobs_of};
+use trilith_cluster::backups::copies::{LANES, Lane, Outcome};
+use trilith_cluster::backups::items::{self, Item};
+use trilith_cluster::backups::jobs::Job;
+use trilith_cluster::backups::orders::Progress;
+use trilith_cluster::vms::changes::snapshot::answers;
 use trilith_host::task::spawn;
+use trilith_types::backups::Target;
+use trilith_types::names::{BackupName, VmId};
 
 use super::run::Run;
 use super::{PERIOD, busy, copy};

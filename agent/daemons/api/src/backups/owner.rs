@@ -1,11 +1,11 @@
-//! Reads and changes the owner of a target ([`trilith_core::cluster::backups::owner`]).
+//! Reads and changes the owner of a target ([`trilith_cluster::backups::owner`]).
 
-use trilith_core::cluster::backups::Backup;
-use trilith_core::cluster::backups::changes::request::Description;
-use trilith_core::cluster::backups::orders::Order;
-use trilith_core::cluster::backups::owner::{self, FOREIGN};
-use trilith_core::cluster::records::Refusal;
-use trilith_core::types::names::BackupName;
+use trilith_cluster::backups::Backup;
+use trilith_cluster::backups::changes::request::Description;
+use trilith_cluster::backups::orders::Order;
+use trilith_cluster::backups::owner::{self, FOREIGN};
+use trilith_cluster::records::Refusal;
+use trilith_types::names::BackupName;
 
 use super::worker::ask;
 use super::{PERIOD, new_id};

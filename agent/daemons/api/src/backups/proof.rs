@@ -1,17 +1,17 @@
-//! Begins the proof of a schedule, watches its VM boot, and removes it ([`trilith_core::cluster::backups::proof`]).
+//! Begins the proof of a schedule, watches its VM boot, and removes it ([`trilith_cluster::backups::proof`]).
 
 use std::time::Duration;
 
 use tokio::time::Instant;
-use trilith_core::cluster::backups::changes::request::Requested;
-use trilith_core::cluster::backups::changes::submit;
-use trilith_core::cluster::backups::jobs::{AUTOMATIC, Work};
-use trilith_core::cluster::backups::orders::{Order, Prepared, Progress};
-use trilith_core::cluster::backups::restore::Restore;
-use trilith_core::cluster::backups::{Backup, proof, snapshots};
-use trilith_core::cluster::vms::Vm;
-use trilith_core::types::names::VmId;
-use trilith_core::types::vms::volumes;
+use trilith_cluster::backups::changes::request::Requested;
+use trilith_cluster::backups::changes::submit;
+use trilith_cluster::backups::jobs::{AUTOMATIC, Work};
+use trilith_cluster::backups::orders::{Order, Prepared, Progress};
+use trilith_cluster::backups::restore::Restore;
+use trilith_cluster::backups::{Backup, proof, snapshots};
+use trilith_cluster::vms::Vm;
+use trilith_types::names::VmId;
+use trilith_types::vms::volumes;
 
 use super::run::Run;
 use super::{PERIOD, new_id, new_uuid};

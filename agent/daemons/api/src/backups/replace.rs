@@ -1,14 +1,14 @@
-//! Exchanges the disks of a VM for restored ones ([`trilith_core::cluster::backups::changes::replace`]).
+//! Exchanges the disks of a VM for restored ones ([`trilith_cluster::backups::changes::replace`]).
 
-use trilith_core::cluster::backups::changes::replace::{self, Swap};
-use trilith_core::cluster::backups::jobs::Purpose;
-use trilith_core::cluster::backups::orders::Progress;
-use trilith_core::cluster::backups::restore::Restore;
-use trilith_core::cluster::records::Refusal;
-use trilith_core::cluster::vms::Vm;
-use trilith_core::cluster::vms::storage::Command;
-use trilith_core::cluster::vms::tasks::Goal;
-use trilith_core::types::vms::{Power, volumes};
+use trilith_cluster::backups::changes::replace::{self, Swap};
+use trilith_cluster::backups::jobs::Purpose;
+use trilith_cluster::backups::orders::Progress;
+use trilith_cluster::backups::restore::Restore;
+use trilith_cluster::records::Refusal;
+use trilith_cluster::vms::Vm;
+use trilith_cluster::vms::tasks::Goal;
+use trilith_protocol::volumes::Command;
+use trilith_types::vms::{Power, volumes};
 
 use super::groups::PATIENCE;
 use super::new_uuid;

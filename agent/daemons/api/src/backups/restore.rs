@@ -1,16 +1,16 @@
 //! Restores. A VM gets its record only after all of its data, so it never starts with a part of it.
 
 use tokio::time::{Instant, sleep};
-use trilith_core::cluster::backups::BackupId;
-use trilith_core::cluster::backups::changes::restore::{complete, discard};
-use trilith_core::cluster::backups::jobs::Purpose;
-use trilith_core::cluster::backups::orders::{Lost, Order};
-use trilith_core::cluster::backups::restore::{Restore, SEED};
-use trilith_core::cluster::records::Refusal;
-use trilith_core::cluster::vms::api::SeedRequest;
-use trilith_core::cluster::vms::storage::Command;
-use trilith_core::cluster::vms::tasks::Goal;
-use trilith_core::types::vms::volumes;
+use trilith_cluster::backups::BackupId;
+use trilith_cluster::backups::changes::restore::{complete, discard};
+use trilith_cluster::backups::jobs::Purpose;
+use trilith_cluster::backups::orders::{Lost, Order};
+use trilith_cluster::backups::restore::{Restore, SEED};
+use trilith_cluster::records::Refusal;
+use trilith_cluster::vms::api::SeedRequest;
+use trilith_cluster::vms::tasks::Goal;
+use trilith_protocol::volumes::Command;
+use trilith_types::vms::volumes;
 
 use super::run::{CLOSED, Run};
 use super::{proof, replace};

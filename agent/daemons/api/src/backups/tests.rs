@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use serde_json::{Value, json};
-use trilith_core::cluster::backups::copies::Outcome;
-use trilith_core::cluster::backups::jobs::{Job, Work};
-use trilith_core::cluster::drain::Progress;
-use trilith_core::cluster::records::{self, Key};
-use trilith_core::cluster::vms::Vm;
-use trilith_core::cluster::vms::moves::requested;
-use trilith_core::cluster::vms::snapshots::Witnesses;
-use trilith_core::cluster::vms::snapshots::{Action, Snapshot, begun};
-use trilith_core::types::names::{NodeId, VmId};
+use trilith_cluster::backups::copies::Outcome;
+use trilith_cluster::backups::jobs::{Job, Work};
+use trilith_cluster::records::{self, Key};
+use trilith_cluster::vms::Vm;
+use trilith_cluster::vms::moves::requested;
+use trilith_cluster::vms::snapshots::{Action, Witnesses, begun};
+use trilith_protocol::drain::Progress;
+use trilith_protocol::volumes::snapshots::Snapshot;
+use trilith_types::names::{NodeId, VmId};
 
 use super::groups::protected;
 use super::run::Run;
@@ -67,7 +67,7 @@ fn rolling_back(percent: u8) -> Records {
     let mut records = records(&json!({}));
     records.snapshot.rollbacks = [(id(), percent)].into();
     let vm = &mut records.snapshot.vms.get_mut(&id()).unwrap().value;
-    let snapshot = Snapshot::new(vm, "monday".to_owned().try_into().unwrap(), 7);
+    let snapshot = vm.new_snapshot("monday".to_owned().try_into().unwrap(), 7);
     *vm = begun(vm, Action::Rollback, snapshot);
     records
 }

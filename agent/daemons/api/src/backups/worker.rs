@@ -6,10 +6,10 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::time::timeout;
-use trilith_core::cluster::backups::orders::{Order, Reply, SOCKET};
-use trilith_core::cluster::backups::owner;
-use trilith_core::types::names::BackupName;
+use trilith_cluster::backups::orders::{Order, Reply, SOCKET};
+use trilith_cluster::backups::owner;
 use trilith_host::net::{Stream, connect_unix};
+use trilith_types::names::BackupName;
 
 use crate::api::Api;
 use crate::permits::Permits;

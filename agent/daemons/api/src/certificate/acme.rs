@@ -14,8 +14,8 @@ use instant_acme::{
 };
 use tokio::time::sleep;
 use tracing::{info, warn};
-use trilith_core::cluster::certificate::{Failed, Outcome, Validity};
-use trilith_core::config::secrets::Secret;
+use trilith_cluster::certificate::{Failed, Outcome, Validity};
+use trilith_config::secrets::Secret;
 
 use super::Job;
 use super::dns::Record;

@@ -5,9 +5,9 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
-use trilith_core::cluster::certificate::Wanted;
-use trilith_core::types::dns::{Data, Update};
+use trilith_cluster::certificate::Wanted;
 use trilith_dns::Client;
+use trilith_types::dns::{Data, Update};
 
 /// The seconds for which a resolver may keep the record: less than the pause between two orders.
 const TTL: u32 = 10;

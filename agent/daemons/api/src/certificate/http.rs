@@ -11,8 +11,8 @@ use axum::http::response::Parts;
 use axum::http::{Request, Response, StatusCode};
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
 use reqwest::{Body, Certificate, Client};
-use trilith_core::cluster::certificate::LONGEST_PAUSE;
-use trilith_core::config::cluster_file::api::Acme;
+use trilith_cluster::certificate::LONGEST_PAUSE;
+use trilith_config::cluster_file::api::Acme;
 use trilith_host::Boxed;
 
 /// The time limit of a request. Some authorities validate or sign before they answer.

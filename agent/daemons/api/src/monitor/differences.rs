@@ -1,4 +1,4 @@
-//! Passes every kind of record to its comparison ([`trilith_core::cluster::overview::differences`]).
+//! Passes every kind of record to its comparison ([`trilith_cluster::overview::differences`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -6,23 +6,22 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use tokio::sync::watch::Sender;
 use tokio::time::{Instant, sleep, timeout};
-use trilith_core::cluster::backups::{inventory, items, owner};
-use trilith_core::cluster::overview::differences::{
-    Difference, copy, findings, leases, memory, records as compare,
-};
-use trilith_core::cluster::overview::{Cause, Urgency};
-use trilith_core::cluster::records::Snapshot;
-use trilith_core::cluster::records::copy::VOLUME;
-use trilith_core::cluster::replicas;
-use trilith_core::cluster::shares::{ShareView, list};
-use trilith_core::cluster::shutdown::flaws;
-use trilith_core::cluster::shutdown::ups::Reading;
-use trilith_core::cluster::vms::Vm;
-use trilith_core::cluster::vms::api::VmView;
-use trilith_core::cluster::vms::storage::Command;
-use trilith_core::types::names::ImageName;
-use trilith_core::types::vms::volumes;
+use trilith_cluster::backups::{inventory, items, owner};
+use trilith_cluster::overview::differences::{copy, findings, leases, memory, records as compare};
+use trilith_cluster::problems::{Cause, Difference};
+use trilith_cluster::records::Snapshot;
+use trilith_cluster::records::copy::VOLUME;
+use trilith_cluster::replicas;
+use trilith_cluster::shares::{ShareView, list};
+use trilith_cluster::shutdown::flaws;
+use trilith_cluster::shutdown::ups::Reading;
+use trilith_cluster::vms::Vm;
+use trilith_cluster::vms::api::VmView;
+use trilith_protocol::volumes::Command;
 use trilith_pvc::imports::FROM_FILES;
+use trilith_types::names::ImageName;
+use trilith_types::problem::Urgency;
+use trilith_types::vms::volumes;
 
 use crate::api::{Api, now};
 use crate::programs;

@@ -8,11 +8,11 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use form_urlencoded::{Serializer, byte_serialize};
 use reqwest::{Client, RequestBuilder, Url};
 use serde_json::Value;
-use trilith_core::cluster::access::Role;
-use trilith_core::cluster::access::oidc::{Finish, Started};
-use trilith_core::cluster::access::sign_ins::Holder;
-use trilith_core::config::cluster_file::api::Oidc;
-use trilith_core::config::secrets::Secret;
+use trilith_cluster::access::Role;
+use trilith_cluster::access::oidc::{Finish, Started};
+use trilith_cluster::access::sign_ins::Holder;
+use trilith_config::cluster_file::api::Oidc;
+use trilith_config::secrets::Secret;
 
 use super::token::{Expected, texts, verify};
 use super::{cause, printable, refused, unusable};

@@ -12,9 +12,9 @@ use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use futures_util::FutureExt as _;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
-use trilith_core::cluster::access::Role;
-use trilith_core::cluster::access::oidc::Finish;
-use trilith_core::cluster::access::sign_ins::Holder;
+use trilith_cluster::access::Role;
+use trilith_cluster::access::oidc::Finish;
+use trilith_cluster::access::sign_ins::Holder;
 
 use super::provider::hash;
 use super::token::{Expected, verify};

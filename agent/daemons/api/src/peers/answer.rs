@@ -6,9 +6,9 @@ use std::time::Duration;
 use tokio::io::AsyncBufReadExt as _;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
-use trilith_core::cluster::replicas::changes::peers::find;
-use trilith_core::cluster::replicas::protocol::{Answer, Greeting, Question};
-use trilith_core::types::names::ClusterName;
+use trilith_cluster::replicas::changes::peers::find;
+use trilith_cluster::replicas::protocol::{Answer, Greeting, Question};
+use trilith_types::names::ClusterName;
 
 use super::link::Connection;
 use super::{PERIOD, contact};

@@ -16,12 +16,12 @@ use tokio::sync::{Mutex, Notify, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::{TlsConnector, TlsStream};
-use trilith_core::cluster::records::Refusal;
-use trilith_core::cluster::replicas::peers::Peer;
-use trilith_core::cluster::replicas::protocol::{Answer, Greeting, LONGEST, Question};
-use trilith_core::config::secrets::Secret;
-use trilith_core::types::names::VmId;
+use trilith_cluster::records::Refusal;
+use trilith_cluster::replicas::peers::Peer;
+use trilith_cluster::replicas::protocol::{Answer, Greeting, LONGEST, Question};
+use trilith_config::secrets::Secret;
 use trilith_http::listen::{HANDSHAKE, HANDSHAKES_EACH, probe};
+use trilith_types::names::VmId;
 
 use super::tls::{Ends, key_of};
 use crate::claims::Claims;

@@ -7,12 +7,12 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
-use trilith_core::cluster::backups::jobs::AUTOMATIC;
-use trilith_core::cluster::replicas::changes::peers::{admitted, put};
-use trilith_core::cluster::replicas::protocol::{Answer, Greeting};
-use trilith_core::node::render::ports::REPLICATION;
-use trilith_core::types::names::ClusterName;
+use trilith_cluster::backups::jobs::AUTOMATIC;
+use trilith_cluster::replicas::changes::peers::{admitted, put};
+use trilith_cluster::replicas::protocol::{Answer, Greeting};
 use trilith_http::listen::{AGAIN, HANDSHAKE, HANDSHAKES, Handshakes, bind};
+use trilith_node::ports::REPLICATION;
+use trilith_types::names::ClusterName;
 
 use super::answer::{MOST, answer, failure};
 use super::link::Connection;

@@ -19,9 +19,9 @@ use rustls::{
     SignatureScheme,
 };
 use tokio_rustls::{TlsAcceptor, TlsConnector};
-use trilith_core::cluster::replicas::peers::fingerprint;
-use trilith_core::cluster::replicas::protocol::NAME;
-use trilith_core::config::secrets::Secret;
+use trilith_cluster::replicas::peers::fingerprint;
+use trilith_cluster::replicas::protocol::NAME;
+use trilith_config::secrets::Secret;
 
 /// The bytes before a private key of Ed25519 in PKCS #8 (RFC 8410, 10.3).
 const PKCS8: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";

@@ -1,9 +1,9 @@
 //! `/network/VNI/acl`: the rules at the border of a managed network.
 
 use serde_json::{Value, json};
-use trilith_core::cluster::networks::api::NewAclRule;
-use trilith_core::types::networks::acl::Direction;
+use trilith_cluster::networks::api::NewAclRule;
 use trilith_pvc::acl;
+use trilith_types::networks::acl::Direction;
 
 use super::networks::find;
 use super::{Answer, Ask, Route, message, route};

@@ -13,8 +13,8 @@ use hyper_util::service::TowerToHyperService;
 use regex_lite::RegexBuilder;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use trilith_core::cluster::vms::api::Problem;
-use trilith_core::cluster::vms::tasks::{Task, TaskState};
+use trilith_cluster::vms::api::Problem;
+use trilith_cluster::vms::tasks::{Task, TaskState};
 use trilith_pvc::names::Names;
 
 use super::Adapter;

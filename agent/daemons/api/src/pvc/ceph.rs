@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use trilith_core::cluster::vms::pools::PoolList;
-use trilith_core::node::diagnosis::table;
-use trilith_core::types::names::size;
-use trilith_core::types::vms::volumes::POOL;
+use trilith_cluster::vms::pools::PoolList;
+use trilith_node::diagnosis::table;
+use trilith_types::names::size;
+use trilith_types::vms::volumes::POOL;
 
 use super::pools::added;
 use super::{Answer, Ask, Route, route, volumes};

@@ -4,11 +4,11 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use trilith_core::cluster::fencing::{Availability, LONGEST_HOLD};
-use trilith_core::cluster::vms::tasks::view::TaskView;
-use trilith_core::cluster::vms::tasks::{TaskList, TaskState};
-use trilith_core::types::names::TaskId;
-use trilith_core::types::utc;
+use trilith_cluster::fencing::{Availability, LONGEST_HOLD};
+use trilith_cluster::vms::tasks::view::TaskView;
+use trilith_cluster::vms::tasks::{TaskList, TaskState};
+use trilith_types::names::TaskId;
+use trilith_types::utc;
 
 use super::ask::progress;
 use super::ceph::{self, items, text};

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 
 use serde_json::{Value, json};
-use trilith_core::cluster::networks::api::NetworkView;
-use trilith_core::types::names::MacAddr;
-use trilith_core::types::networks::{Network, Subnet};
-use trilith_core::types::pvc::LAST_VNI;
-use trilith_core::types::vms::Spec;
+use trilith_cluster::networks::api::NetworkView;
 use trilith_pvc::names;
+use trilith_types::names::MacAddr;
+use trilith_types::networks::{Network, Subnet};
+use trilith_types::pvc::LAST_VNI;
+use trilith_types::vms::Spec;
 
 use super::{Answer, Ask, Route, instead, message, partly, route, vms};
 use crate::failure::Failure;

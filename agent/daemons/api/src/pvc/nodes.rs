@@ -3,13 +3,13 @@
 use std::net::SocketAddr;
 
 use serde_json::{Value, json};
-use trilith_core::cluster::access::Role;
-use trilith_core::cluster::fencing::Availability;
-use trilith_core::cluster::vms::api::{NodeList, NodeView, VmList, VmView};
-use trilith_core::types::architecture::Architecture;
-use trilith_core::types::names::NodeName;
-use trilith_core::types::vms::Power;
+use trilith_cluster::access::Role;
+use trilith_cluster::fencing::Availability;
+use trilith_cluster::vms::api::{NodeList, NodeView, VmList, VmView};
 use trilith_pvc::labels::{self, AUTOSTART, LAST_NODE, METHOD};
+use trilith_types::architecture::Architecture;
+use trilith_types::names::NodeName;
+use trilith_types::vms::Power;
 
 use super::{Answer, Ask, BASE, PORT, Route, VERSION, message, route, vms};
 use crate::failure::Failure;

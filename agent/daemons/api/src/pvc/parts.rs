@@ -3,10 +3,10 @@
 //! PVC's scripts install an OS as root on a node. Here, the image with the name of a script takes its place.
 
 use serde_json::{Value, json};
-use trilith_core::types::names::{ImageName, NodeName};
-use trilith_core::types::vms::{Disk, Firmware, Spec};
 use trilith_pvc::objects::{Content, Object};
 use trilith_pvc::{labels, names};
+use trilith_types::names::{ImageName, NodeName};
+use trilith_types::vms::{Disk, Firmware, Spec};
 
 use super::vms::meta;
 use super::{Answer, Ask, Route, instead, message, objects, partly, route};

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeSet;
 
-use trilith_core::cluster::vms::volume::Volume;
-use trilith_core::types::names::VolumeId;
-use trilith_core::types::vms::volumes::POOL;
+use trilith_cluster::vms::volume::Volume;
 use trilith_pvc::objects::Content;
+use trilith_types::names::VolumeId;
+use trilith_types::vms::volumes::POOL;
 
 use super::{Answer, Ask, Route, ceph, instead, objects, partly, route};
 use crate::failure::Failure;

@@ -1,11 +1,11 @@
 //! `/provisioner`: each template is a profile, from which VMs are created.
 
 use serde_json::{Value, json};
-use trilith_core::cluster::vms::templates::{Template, TemplateOptions};
-use trilith_core::types::names::TemplateName;
-use trilith_core::types::vms::{Nic, Spec};
+use trilith_cluster::vms::templates::{Template, TemplateOptions};
 use trilith_pvc::labels;
 use trilith_pvc::objects::Content;
+use trilith_types::names::TemplateName;
+use trilith_types::vms::{Nic, Spec};
 
 use super::{Answer, Ask, Route, instead, message, objects, partly, route};
 use crate::failure::Failure;

@@ -3,9 +3,9 @@
 use std::future::ready;
 
 use serde_json::{Value, json};
-use trilith_core::cluster::vms::volume::{Volume, VolumeState};
-use trilith_core::types::names::VolumeName;
+use trilith_cluster::vms::volume::{Volume, VolumeState};
 use trilith_pvc::names;
+use trilith_types::names::VolumeName;
 
 use super::{Answer, Ask, Route, instead, message, route, vms, volumes};
 use crate::failure::Failure;

@@ -3,11 +3,11 @@
 use std::future::ready;
 
 use axum::http::StatusCode;
-use trilith_core::cluster::vms::api::{VmView, spec_patch};
-use trilith_core::types::names::BadValue;
-use trilith_core::types::vms::Spec;
+use trilith_cluster::vms::api::{VmView, spec_patch};
 use trilith_pvc::domain::Domain;
 use trilith_pvc::labels;
+use trilith_types::names::BadValue;
+use trilith_types::vms::Spec;
 
 use super::ask::Reply;
 use super::{Ask, Route, route, volumes};

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use trilith_core::cluster::vms::api::VmView;
-use trilith_core::cluster::vms::pools::PoolList;
-use trilith_core::cluster::vms::volume::{Volume, VolumeState, VolumeView};
-use trilith_core::types::names::VolumeName;
-use trilith_core::types::vms::Spec;
+use trilith_cluster::vms::api::VmView;
+use trilith_cluster::vms::pools::PoolList;
+use trilith_cluster::vms::volume::{Volume, VolumeState, VolumeView};
 use trilith_pvc::imports::Import;
 use trilith_pvc::names;
+use trilith_types::names::VolumeName;
+use trilith_types::vms::Spec;
 
 use super::{Answer, Ask, Route, instead, message, pools, receive, route, snapshots, vms};
 use crate::failure::Failure;
@@ -256,8 +256,8 @@ async fn removed(records: &Handle, name: &str) -> Result<(), Failure> {
 mod tests {
     use std::sync::Arc;
 
-    use trilith_core::cluster::records::{Snapshot, Versioned};
-    use trilith_core::cluster::vms::PURGED;
+    use trilith_cluster::records::{Snapshot, Versioned};
+    use trilith_cluster::vms::PURGED;
 
     use super::*;
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tokio::sync::{mpsc, watch};
-use trilith_core::cluster::records::Snapshot;
+use trilith_cluster::records::Snapshot;
 use trilith_host::task::spawn;
 
 use super::{ChangeError, Handle, Order, Records, State};

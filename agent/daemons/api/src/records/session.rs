@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
-use trilith_core::cluster::records::TREE;
+use trilith_cluster::records::TREE;
 use trilith_host::net::connect_tcp;
 use trilith_host::task::JoinSet;
 use trilith_zookeeper::{Cache, Options, Store, StoreError};

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use trilith_core::cluster::records::{Refusal, Transaction};
-use trilith_core::cluster::vms::Vm;
-use trilith_core::cluster::vms::changes::{Accepted, Draft, Request};
-use trilith_core::cluster::vms::tasks::{Goal, Task};
-use trilith_core::types::names::{BadValue, TaskId};
+use trilith_cluster::records::{Refusal, Transaction};
+use trilith_cluster::vms::Vm;
+use trilith_cluster::vms::changes::{Accepted, Draft, Request};
+use trilith_cluster::vms::tasks::{Goal, Task};
+use trilith_types::names::{BadValue, TaskId};
 
 use super::{ChangeError, Records};
 use crate::api::{Shared, now};
@@ -111,7 +111,7 @@ impl Writer {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
-    use trilith_core::cluster::records::{Key, Snapshot};
+    use trilith_cluster::records::{Key, Snapshot};
     use trilith_pvc::objects::Object;
 
     use super::*;

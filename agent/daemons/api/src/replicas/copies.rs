@@ -1,15 +1,15 @@
 //! VMs from seals: promotions, drills, and the copies of superseded VMs. A VM gets its record only after all of its volumes.
 
 use tokio::time::timeout;
-use trilith_core::cluster::replicas::changes::copies::{self, created};
-use trilith_core::cluster::replicas::changes::peers;
-use trilith_core::cluster::replicas::orders::Order;
-use trilith_core::cluster::replicas::{Copy, Replica, Role};
-use trilith_core::cluster::vms::Vm;
-use trilith_core::cluster::vms::format::FOURTEENTH;
-use trilith_core::cluster::vms::storage::Command;
-use trilith_core::cluster::vms::tasks::Goal;
-use trilith_core::types::vms::volumes;
+use trilith_cluster::records::format::FOURTEENTH;
+use trilith_cluster::replicas::changes::copies::{self, created};
+use trilith_cluster::replicas::changes::peers;
+use trilith_cluster::replicas::orders::Order;
+use trilith_cluster::replicas::{Copy, Replica, Role};
+use trilith_cluster::vms::Vm;
+use trilith_cluster::vms::tasks::Goal;
+use trilith_protocol::volumes::Command;
+use trilith_types::vms::volumes;
 
 use super::{FOLLOWS, Task, worker};
 use crate::backups::restore::write_seed;

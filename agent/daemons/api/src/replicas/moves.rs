@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use tracing::info;
-use trilith_core::cluster::records::Refusal;
-use trilith_core::cluster::replicas::api::PromoteReplica;
-use trilith_core::cluster::replicas::changes::actions::check_move;
-use trilith_core::cluster::replicas::changes::copies::{promotion, purge};
-use trilith_core::cluster::replicas::changes::find;
-use trilith_core::cluster::replicas::orders::Order;
-use trilith_core::cluster::replicas::protocol::{Answer, Question};
-use trilith_core::cluster::replicas::{Role, Terms};
-use trilith_core::cluster::vms::api::ViewState;
-use trilith_core::types::names::ClusterName;
+use trilith_cluster::records::Refusal;
+use trilith_cluster::replicas::api::PromoteReplica;
+use trilith_cluster::replicas::changes::actions::check_move;
+use trilith_cluster::replicas::changes::copies::{promotion, purge};
+use trilith_cluster::replicas::changes::find;
+use trilith_cluster::replicas::orders::Order;
+use trilith_cluster::replicas::protocol::{Answer, Question};
+use trilith_cluster::replicas::{Role, Terms};
+use trilith_cluster::vms::api::ViewState;
+use trilith_types::names::ClusterName;
 
 use super::{Task, author, edit, worker};
 use crate::api::now;

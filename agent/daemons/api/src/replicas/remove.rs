@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use tokio::sync::Semaphore;
-use trilith_core::cluster::backups::snapshots::REPLICA;
-use trilith_core::cluster::records::Key;
-use trilith_core::cluster::replicas::changes::actions::new_seal;
-use trilith_core::cluster::replicas::orders::Order;
-use trilith_core::cluster::vms::changes::snapshot::answers;
-use trilith_core::types::vms::volumes::POOL;
+use trilith_cluster::records::Key;
+use trilith_cluster::replicas::changes::actions::new_seal;
+use trilith_cluster::replicas::orders::Order;
+use trilith_cluster::vms::changes::snapshot::answers;
+use trilith_protocol::volumes::snapshots::REPLICA;
+use trilith_types::vms::volumes::POOL;
 
 use super::{Task, author, worker, write};
 use crate::backups::groups;

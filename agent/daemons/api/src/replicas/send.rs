@@ -5,17 +5,17 @@ use std::time::Duration;
 
 use tokio::sync::{Semaphore, watch};
 use tokio::time::sleep;
-use trilith_core::cluster::backups::orders::Progress;
-use trilith_core::cluster::backups::snapshots::REPLICA;
-use trilith_core::cluster::records::Refusal;
-use trilith_core::cluster::replicas::changes::actions::new_seal;
-use trilith_core::cluster::replicas::orders::{Check, Order, Sent};
-use trilith_core::cluster::replicas::protocol::{Answer, Offer, Question};
-use trilith_core::cluster::replicas::{Round, Seal, Stage, Terms};
-use trilith_core::cluster::vms::changes::snapshot::answers;
-use trilith_core::cluster::vms::snapshots::{Action, Snapshot};
-use trilith_core::cluster::vms::space::stops_snapshots;
-use trilith_core::node::ceph::space::ADVICE;
+use trilith_cluster::backups::orders::Progress;
+use trilith_cluster::records::Refusal;
+use trilith_cluster::replicas::changes::actions::new_seal;
+use trilith_cluster::replicas::orders::{Check, Order, Sent};
+use trilith_cluster::replicas::protocol::{Answer, Offer, Question};
+use trilith_cluster::replicas::{Round, Seal, Stage, Terms};
+use trilith_cluster::vms::changes::snapshot::answers;
+use trilith_cluster::vms::snapshots::Action;
+use trilith_cluster::vms::space::stops_snapshots;
+use trilith_node::ceph::space::ADVICE;
+use trilith_protocol::volumes::snapshots::{REPLICA, Snapshot};
 
 use super::{Task, author, worker};
 use crate::api::now;

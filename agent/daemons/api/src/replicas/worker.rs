@@ -10,9 +10,9 @@ use tokio::io::{
 };
 use tokio::net::UnixStream;
 use tokio::sync::{Semaphore, watch};
-use trilith_core::cluster::backups::orders::{Progress, Reply};
-use trilith_core::cluster::records::Refusal;
-use trilith_core::cluster::replicas::orders::{FOR_PEER, Order, SOCKET};
+use trilith_cluster::backups::orders::{Progress, Reply};
+use trilith_cluster::records::Refusal;
+use trilith_cluster::replicas::orders::{FOR_PEER, Order, SOCKET};
 
 use super::Task;
 use crate::backups::groups::protected;

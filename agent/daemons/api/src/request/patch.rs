@@ -3,9 +3,9 @@
 use axum::extract::{FromRequest, Request};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
-use trilith_core::cluster::records::Refusal;
-use trilith_core::cluster::vms::api::Fault;
-use trilith_core::types::patch::merge;
+use trilith_cluster::records::Refusal;
+use trilith_cluster::vms::api::Fault;
+use trilith_types::patch::merge;
 
 use super::{Strict, UNKNOWN, escaped, typed};
 use crate::failure::Failure;

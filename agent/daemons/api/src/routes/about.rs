@@ -2,7 +2,7 @@
 
 use axum::Json;
 use axum::extract::State;
-use trilith_core::cluster::vms::api::About;
+use trilith_cluster::vms::api::About;
 
 use crate::api::Shared;
 use crate::failure::Failure;

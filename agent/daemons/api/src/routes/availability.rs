@@ -5,12 +5,12 @@ use std::time::Duration;
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use trilith_core::cluster::fencing::{self, Availability, Hold, NewHold};
-use trilith_core::cluster::records::Key;
-use trilith_core::cluster::shutdown::site::{self, Progress};
-use trilith_core::cluster::vms::api::Problem;
-use trilith_core::cluster::vms::changes::availability::{self as rules, view};
-use trilith_core::cluster::vms::changes::places::keepers;
+use trilith_cluster::fencing::{self, Availability, Hold, NewHold};
+use trilith_cluster::records::Key;
+use trilith_cluster::shutdown::site::{self, Progress};
+use trilith_cluster::vms::api::Problem;
+use trilith_cluster::vms::changes::availability::{self as rules, view};
+use trilith_cluster::vms::changes::places::keepers;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 

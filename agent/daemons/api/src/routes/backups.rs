@@ -6,12 +6,12 @@ use axum::http::{StatusCode, Uri};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
-use trilith_core::cluster::backups::api::{BackupList, ClusterFiles, CreateBackups};
-use trilith_core::cluster::backups::jobs::{Job, JobView, VERIFY, Work};
-use trilith_core::cluster::backups::orders::Order;
-use trilith_core::cluster::backups::{BackupId, FILES, Header, changes};
-use trilith_core::types::backups::Keep;
-use trilith_core::types::names::BackupName;
+use trilith_cluster::backups::api::{BackupList, ClusterFiles, CreateBackups};
+use trilith_cluster::backups::jobs::{Job, JobView, VERIFY, Work};
+use trilith_cluster::backups::orders::Order;
+use trilith_cluster::backups::{BackupId, FILES, Header, changes};
+use trilith_types::backups::Keep;
+use trilith_types::names::BackupName;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 

@@ -1,8 +1,8 @@
 //! Adds to the OpenAPI document what routes have in common: how clients identify themselves, roles, errors, and the
 //! parameters of changes.
 
-use trilith_core::cluster::access::routes;
-use trilith_core::cluster::vms::api::PROBLEM;
+use trilith_cluster::access::routes;
+use trilith_cluster::vms::api::PROBLEM;
 use utoipa::openapi::path::{Operation, ParameterBuilder, ParameterIn, PathItem};
 use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme};
 use utoipa::openapi::{
@@ -10,7 +10,7 @@ use utoipa::openapi::{
     Schema, SchemaFormat, Type,
 };
 
-use trilith_core::cluster::vms::changes::KEY;
+use trilith_cluster::vms::changes::KEY;
 
 /// The errors that routes can have, unless they describe them more closely.
 const ERRORS: [(&str, &str); 6] = [

@@ -14,10 +14,10 @@ use futures_util::stream::unfold;
 use serde::Serialize;
 use tokio::sync::watch::Receiver;
 use tokio::time::timeout;
-use trilith_core::cluster::records::Snapshot;
-use trilith_core::cluster::vms::api::events::Log;
-use trilith_core::cluster::vms::changes::volumes;
-use trilith_core::cluster::vms::tasks;
+use trilith_cluster::records::Snapshot;
+use trilith_cluster::vms::api::events::Log;
+use trilith_cluster::vms::changes::volumes;
+use trilith_cluster::vms::tasks;
 
 use super::nodes;
 use crate::access::refused;

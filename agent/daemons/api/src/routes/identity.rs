@@ -2,7 +2,7 @@
 
 use axum::{Extension, Json};
 use serde::Serialize;
-use trilith_core::cluster::access::Role;
+use trilith_cluster::access::Role;
 use utoipa::ToSchema;
 
 use crate::door::Client;

@@ -10,11 +10,11 @@ use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use serde_json::Value;
 use tokio::time::timeout;
-use trilith_core::cluster::vms::Image;
-use trilith_core::cluster::vms::api::{ImageList, Problem};
-use trilith_core::cluster::vms::changes::images::{self, find};
-use trilith_core::cluster::vms::storage::Command;
-use trilith_core::types::vms::volumes;
+use trilith_cluster::vms::Image;
+use trilith_cluster::vms::api::{ImageList, Problem};
+use trilith_cluster::vms::changes::images::{self, find};
+use trilith_protocol::volumes::Command;
+use trilith_types::vms::volumes;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 

@@ -4,13 +4,13 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
-use trilith_core::cluster::vms::api::VmView;
-use trilith_core::cluster::vms::storage::Command;
-use trilith_core::cluster::vms::tasks::Goal;
-use trilith_core::types::names::VmName;
-use trilith_core::types::vms::volumes;
+use trilith_cluster::vms::api::VmView;
+use trilith_cluster::vms::tasks::Goal;
+use trilith_protocol::volumes::Command;
 use trilith_pvc::imports::changes::{self, find};
 use trilith_pvc::imports::{FinishImport, Import, ImportList, Progress, Round};
+use trilith_types::names::VmName;
+use trilith_types::vms::volumes;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 

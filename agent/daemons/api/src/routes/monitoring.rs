@@ -6,16 +6,14 @@ use axum::extract::State;
 use axum::http::Uri;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse as _, Response};
-use trilith_core::cluster::access::Role;
-use trilith_core::cluster::alerts::api::{
-    Acknowledgement, AlertList, Command, Deliveries, NewSilence,
-};
-use trilith_core::cluster::history::{
+use trilith_cluster::access::Role;
+use trilith_cluster::alerts::api::{Acknowledgement, AlertList, Command, Deliveries, NewSilence};
+use trilith_cluster::history::{
     Graph, GraphList, GraphRange, HistoryPage, LogSearch, Logs, Search,
 };
-use trilith_core::cluster::overview::Overview;
-use trilith_core::cluster::replicas;
-use trilith_core::node::render::monitor::METRICS;
+use trilith_cluster::overview::Overview;
+use trilith_cluster::replicas;
+use trilith_node::render::monitor::METRICS;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 

@@ -1,10 +1,10 @@
 //! The routes for the networks of VMs. Each change is one transaction, and takes effect on the nodes at once.
 
-use trilith_core::cluster::records::{Refusal, Snapshot};
-use trilith_core::cluster::vms::changes;
-use trilith_core::types::names::NetName;
-use trilith_core::types::networks::Records as Networks;
-use trilith_core::types::networks::catalog::Catalog;
+use trilith_cluster::records::{Refusal, Snapshot};
+use trilith_cluster::vms::changes;
+use trilith_types::names::NetName;
+use trilith_types::networks::Records as Networks;
+use trilith_types::networks::catalog::Catalog;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 

@@ -5,9 +5,9 @@ pub(super) mod drain; // moves all VMs off a node
 
 use axum::Json;
 use axum::extract::State;
-use trilith_core::cluster::vms::api::{NodeList, NodeView};
-use trilith_core::cluster::vms::cpus;
-use trilith_core::types::names::NodeId;
+use trilith_cluster::vms::api::{NodeList, NodeView};
+use trilith_cluster::vms::cpus;
+use trilith_types::names::NodeId;
 
 use crate::api::{Api, Shared};
 use crate::failure::Failure;

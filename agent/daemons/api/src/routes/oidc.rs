@@ -3,9 +3,9 @@
 use axum::Json;
 use axum::extract::{DefaultBodyLimit, State};
 use axum::response::Response;
-use trilith_core::cluster::access::oidc::{Finish, Offer, Started};
-use trilith_core::cluster::access::people::api::SignedIn;
-use trilith_core::cluster::vms::api::Problem;
+use trilith_cluster::access::oidc::{Finish, Offer, Started};
+use trilith_cluster::access::people::api::SignedIn;
+use trilith_cluster::vms::api::Problem;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 

@@ -4,12 +4,12 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
-use trilith_core::cluster::access::changes;
-use trilith_core::cluster::access::endings::DependentList;
-use trilith_core::cluster::access::operators::{RevokedList, RevokedOperator};
-use trilith_core::cluster::vms::FORMAT;
-use trilith_core::cluster::vms::api::Problem;
-use trilith_core::types::names::PersonName;
+use trilith_cluster::access::changes;
+use trilith_cluster::access::endings::DependentList;
+use trilith_cluster::access::operators::{RevokedList, RevokedOperator};
+use trilith_cluster::records::format::FORMAT;
+use trilith_cluster::vms::api::Problem;
+use trilith_types::names::PersonName;
 
 use crate::api::{Shared, now};
 use crate::call::Call;

@@ -3,17 +3,15 @@
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use trilith_core::cluster::replicas::api::{
-    InvitePeer, JoinPeer, PeerInvitation, PeerList, PeerView,
-};
-use trilith_core::cluster::replicas::changes::peers::{
+use trilith_cluster::records::format::FOURTEENTH;
+use trilith_cluster::replicas::api::{InvitePeer, JoinPeer, PeerInvitation, PeerList, PeerView};
+use trilith_cluster::replicas::changes::peers::{
     self, ADDRESSES, addresses, find, joined, put, unknown_networks, unpaired,
 };
-use trilith_core::cluster::replicas::peers::{Invitation, Peer, PeerRules};
-use trilith_core::cluster::replicas::protocol::Greeting;
-use trilith_core::cluster::vms::api::Fault;
-use trilith_core::cluster::vms::format::FOURTEENTH;
-use trilith_core::types::names::hex;
+use trilith_cluster::replicas::peers::{Invitation, Peer, PeerRules};
+use trilith_cluster::replicas::protocol::Greeting;
+use trilith_cluster::vms::api::Fault;
+use trilith_types::names::hex;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 

@@ -6,10 +6,10 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use tokio::time::timeout;
-use trilith_core::cluster::vms::changes::snapshot::answers;
-use trilith_core::cluster::vms::pools::PoolList;
-use trilith_core::cluster::vms::usage::Usage;
-use trilith_core::types::vms::{Spec, volumes};
+use trilith_cluster::usage::Usage;
+use trilith_cluster::vms::changes::snapshot::answers;
+use trilith_cluster::vms::pools::PoolList;
+use trilith_types::vms::{Spec, volumes};
 
 use crate::api::Shared;
 use crate::call::Call;

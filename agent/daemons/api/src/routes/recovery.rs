@@ -3,7 +3,7 @@
 use axum::Json;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
-use trilith_core::config::recovery::Kit;
+use trilith_config::recovery::Kit;
 
 use crate::api::Shared;
 use crate::backups::kit;

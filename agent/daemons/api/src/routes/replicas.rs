@@ -2,12 +2,10 @@
 
 use axum::Json;
 use axum::extract::State;
-use trilith_core::cluster::records::Refusal;
-use trilith_core::cluster::replicas::api::{ReplicaList, ReplicaView, ReplicateVm};
-use trilith_core::cluster::replicas::changes::{
-    Edit, all, check_schedule, named, replicated, view,
-};
-use trilith_core::cluster::vms::changes::Cluster;
+use trilith_cluster::records::Refusal;
+use trilith_cluster::replicas::api::{ReplicaList, ReplicaView, ReplicateVm};
+use trilith_cluster::replicas::changes::{Edit, all, check_schedule, named, replicated, view};
+use trilith_cluster::vms::changes::Cluster;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 

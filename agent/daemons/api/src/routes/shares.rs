@@ -6,18 +6,18 @@ use axum::http::header::CACHE_CONTROL;
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse as _, Response};
 use serde_json::{Value, json};
-use trilith_core::cluster::shares::changes::{changed, gateway};
-use trilith_core::cluster::shares::{
+use trilith_cluster::shares::changes::{changed, gateway};
+use trilith_cluster::shares::{
     self as rules, ChangeShare, Chap, CreateShare, ShareList, ShareView, find,
 };
-use trilith_core::cluster::vms::api::TrashVm;
-use trilith_core::cluster::vms::changes::edit::remains;
-use trilith_core::cluster::vms::changes::trash::deleted;
-use trilith_core::cluster::vms::tasks::Goal;
-use trilith_core::cluster::vms::{Vm, Volumes};
-use trilith_core::config::secrets::Secret;
-use trilith_core::types::names::VmId;
-use trilith_core::types::vms::share::ShareKind;
+use trilith_cluster::vms::api::TrashVm;
+use trilith_cluster::vms::changes::edit::remains;
+use trilith_cluster::vms::changes::trash::deleted;
+use trilith_cluster::vms::tasks::Goal;
+use trilith_cluster::vms::{Vm, Volumes};
+use trilith_config::secrets::Secret;
+use trilith_types::names::VmId;
+use trilith_types::vms::share::ShareKind;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 

@@ -7,10 +7,10 @@ use std::time::Duration;
 use axum::Json;
 use axum::extract::State;
 use serde::Deserialize;
-use trilith_core::cluster::backups::changes as jobs;
-use trilith_core::cluster::vms::changes::cancel as rules;
-use trilith_core::cluster::vms::tasks::view::{self, TaskView};
-use trilith_core::cluster::vms::tasks::{TaskList, TaskState};
+use trilith_cluster::backups::changes as jobs;
+use trilith_cluster::vms::changes::cancel as rules;
+use trilith_cluster::vms::tasks::view::{self, TaskView};
+use trilith_cluster::vms::tasks::{TaskList, TaskState};
 use utoipa::IntoParams;
 
 use super::vms::list::patience;

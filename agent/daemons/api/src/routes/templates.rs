@@ -3,10 +3,10 @@
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use trilith_core::cluster::vms::FORMAT;
-use trilith_core::cluster::vms::changes::templates;
-use trilith_core::cluster::vms::templates::{Template, TemplateList, TemplateOptions};
-use trilith_core::types::names::TemplateName;
+use trilith_cluster::records::format::FORMAT;
+use trilith_cluster::vms::changes::templates;
+use trilith_cluster::vms::templates::{Template, TemplateList, TemplateOptions};
+use trilith_types::names::TemplateName;
 
 use crate::api::{Shared, now};
 use crate::call::Call;

@@ -8,11 +8,11 @@ use axum::{Extension, Router};
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
 use serde_json::{Value, json};
-use trilith_core::cluster::records::{Key, Snapshot, Versioned};
-use trilith_core::cluster::vms::{NodeVms, Vm};
-use trilith_core::config::operators::{Operator, Right};
-use trilith_core::node::render::api::settings::Settings;
-use trilith_core::types::names::NodeId;
+use trilith_cluster::records::{Key, Snapshot, Versioned};
+use trilith_cluster::vms::{NodeVms, Vm};
+use trilith_config::operators::{Operator, Right};
+use trilith_node::render::api::settings::Settings;
+use trilith_types::names::NodeId;
 
 use super::{all, document, documented};
 use crate::access::Identity;

@@ -4,10 +4,10 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
-use trilith_core::cluster::access::changes;
-use trilith_core::cluster::access::endings::DependentList;
-use trilith_core::cluster::access::tokens::{CreateToken, Token, TokenList, TokenView};
-use trilith_core::cluster::vms::api::Problem;
+use trilith_cluster::access::changes;
+use trilith_cluster::access::endings::DependentList;
+use trilith_cluster::access::tokens::{CreateToken, Token, TokenList, TokenView};
+use trilith_cluster::vms::api::Problem;
 
 use crate::access::Outcome;
 use crate::api::{Shared, now, random};

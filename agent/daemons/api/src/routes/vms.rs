@@ -19,12 +19,12 @@ use axum::Json;
 use axum::http::StatusCode;
 use axum::http::header::ETAG;
 use axum::response::{IntoResponse as _, Response};
-use trilith_core::cluster::records::Refusal;
-use trilith_core::cluster::vms::Vm;
-use trilith_core::cluster::vms::api::VmView;
-use trilith_core::cluster::vms::changes::edit::remains;
-use trilith_core::cluster::vms::changes::{Cluster, Draft};
-use trilith_core::cluster::vms::tasks::Goal;
+use trilith_cluster::records::Refusal;
+use trilith_cluster::vms::Vm;
+use trilith_cluster::vms::api::VmView;
+use trilith_cluster::vms::changes::edit::remains;
+use trilith_cluster::vms::changes::{Cluster, Draft};
+use trilith_cluster::vms::tasks::Goal;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 

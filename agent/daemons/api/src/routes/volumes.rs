@@ -9,13 +9,12 @@ use axum::http::{HeaderMap, Uri};
 use axum::response::Response;
 use axum::{Extension, Json};
 use serde_json::Value;
-use trilith_core::cluster::vms::api::Problem;
-use trilith_core::cluster::vms::changes::volumes::{
-    self as rules, find, ready, unused, user, views,
-};
-use trilith_core::cluster::vms::storage::Command;
-use trilith_core::cluster::vms::volume::{ResizeVolume, Volume, VolumeList, VolumeView};
-use trilith_core::types::vms::volumes;
+use trilith_cluster::vms::api::Problem;
+use trilith_cluster::vms::changes::volumes as rules;
+use trilith_cluster::vms::changes::volumes::{find, ready, unused, user, views};
+use trilith_cluster::vms::volume::{ResizeVolume, Volume, VolumeList, VolumeView};
+use trilith_protocol::volumes::Command;
+use trilith_types::vms::volumes;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tracing::warn;
-use trilith_core::cluster::vms::seed::digest::conversion;
+use trilith_cluster::vms::seed::digest::conversion;
 
 use crate::api::Shared;
 use crate::records::{Records, State, Writer};

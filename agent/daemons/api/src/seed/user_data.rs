@@ -7,11 +7,11 @@ use std::io::{self, BufRead as _, Read as _, Write as _};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use trilith_core::cluster::vms::seed::USER_DATA;
-use trilith_core::cluster::vms::storage::Command;
-use trilith_core::node::vm_networks::answers::{self, Answers};
-use trilith_core::types::names::VmId;
-use trilith_core::types::vms::volumes;
+use trilith_cluster::vms::seed::USER_DATA;
+use trilith_node::vm_networks::answers::{self, Answers};
+use trilith_protocol::volumes::Command;
+use trilith_types::names::VmId;
+use trilith_types::vms::volumes;
 
 use crate::programs;
 

@@ -2,8 +2,8 @@
 
 use aws_lc_rs::digest::{Context, SHA256};
 use tokio::task::yield_now;
-use trilith_core::cluster::vms::extents::{self, BLOCK, HEADER};
-use trilith_core::types::names::hex;
+use trilith_protocol::volumes::extents::{self, BLOCK, HEADER};
+use trilith_types::names::hex;
 
 /// The digest of a disk whose extents arrive in ascending order.
 pub(crate) struct Digest {

@@ -10,7 +10,7 @@ use axum::response::{IntoResponse as _, Response};
 use futures_util::stream::try_unfold;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use tracing::warn;
-use trilith_core::cluster::vms::extents;
+use trilith_protocol::volumes::extents;
 
 use crate::access::refused;
 use crate::api::Shared;

@@ -6,15 +6,16 @@ use serde_json::Value;
 use tokio::sync::oneshot::{Receiver, Sender, channel};
 use tokio::time::timeout;
 use tracing::warn;
-use trilith_core::cluster::vms::Vm;
-use trilith_core::cluster::vms::changes::snapshot::{
+use trilith_cluster::vms::Vm;
+use trilith_cluster::vms::changes::snapshot::{
     LONGEST_CLEANING, keep_temporary, ready, take_temporary,
 };
-use trilith_core::cluster::vms::snapshots::Snapshot;
-use trilith_core::cluster::vms::snapshots::temporary::LEASE;
-use trilith_core::cluster::vms::storage::{Command, at_snapshot};
-use trilith_core::types::names::{SnapshotName, VmId};
+use trilith_cluster::vms::snapshots::temporary::LEASE;
+use trilith_cluster::vms::storage::at_snapshot;
 use trilith_host::task::spawn;
+use trilith_protocol::volumes::Command;
+use trilith_protocol::volumes::snapshots::Snapshot;
+use trilith_types::names::{SnapshotName, VmId};
 
 use crate::api::now;
 use crate::backups::groups::idle;
@@ -73,7 +74,7 @@ async fn take(writer: &Writer, vm: &Vm) -> Result<Snapshot, Failure> {
     cleaned(api, vm.name.as_str(), LONGEST_CLEANING).await;
     let unique = trilith_host::uuid().to_string();
     let name = SnapshotName::try_from(format!("copy-{unique:.8}"))?;
-    let snapshot = Snapshot::new(vm, name, now());
+    let snapshot = vm.new_snapshot(name, now());
     let begin =
         |it: &Records| take_temporary(api.cluster(it), ready(it, id)?, &snapshot, now() + LEASE);
     writer.write(begin).await?;

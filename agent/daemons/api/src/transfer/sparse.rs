@@ -9,11 +9,9 @@ use axum::response::{IntoResponse as _, Response};
 use futures_util::{Stream, StreamExt as _, stream};
 use serde_json::Value;
 use tokio::time::timeout;
-use trilith_core::cluster::vms::api::check::{SECTOR, is_disk_size};
-use trilith_core::cluster::vms::extents;
-use trilith_core::cluster::vms::image_file::{Format, HEAD, Tables};
-use trilith_core::cluster::vms::storage::Command;
-use trilith_core::types::names::Sha256;
+use trilith_cluster::vms::image_file::{Format, HEAD, Tables};
+use trilith_protocol::volumes::{Command, SECTOR, extents, is_disk_size};
+use trilith_types::names::Sha256;
 
 use super::patient::patient;
 use super::upload::{IDLE, convert, create, is_open, require_whole, storage};
@@ -261,7 +259,8 @@ mod tests {
 
     #[test]
     fn the_data_stays_while_the_pool_has_no_room() {
-        use trilith_core::cluster::vms::storage::{NO_ROOM, PROGRAM};
+        use trilith_cluster::vms::storage::PROGRAM;
+        use trilith_protocol::volumes::NO_ROOM;
         let said = "librbd: a warning\nthe pool has no free space".to_owned();
         let error =
             programs::ProgramError::Failed { program: PROGRAM, said, code: Some(NO_ROOM.into()) };

@@ -12,11 +12,12 @@ use base64::prelude::BASE64_STANDARD;
 use http_body_util::BodyExt as _;
 use serde_json::{Value, json};
 use tokio::time::timeout;
-use trilith_core::cluster::vms::image_file::{self, Format, HEAD, Tables};
-use trilith_core::cluster::vms::pools::Pool;
-use trilith_core::cluster::vms::storage::{Command, NO_ROOM, PROGRAM};
-use trilith_core::types::names::{Sha256, hex};
-use trilith_core::types::vms::volumes::POOL;
+use trilith_cluster::vms::image_file::{self, Format, HEAD, Tables};
+use trilith_cluster::vms::pools::Pool;
+use trilith_cluster::vms::storage::PROGRAM;
+use trilith_protocol::volumes::{Command, NO_ROOM};
+use trilith_types::names::{Sha256, hex};
+use trilith_types::vms::volumes::POOL;
 
 use crate::failure::Failure;
 use crate::pools;

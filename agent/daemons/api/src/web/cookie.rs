@@ -4,10 +4,10 @@
 use axum::http::header::{AUTHORIZATION, COOKIE, SET_COOKIE};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse as _, Response};
-use trilith_core::cluster::access::sign_ins::LIFETIME;
-use trilith_core::cluster::records::Transaction;
-use trilith_core::cluster::vms::format::THIRTEENTH;
-use trilith_core::config::secrets::Secret;
+use trilith_cluster::access::sign_ins::LIFETIME;
+use trilith_cluster::records::Transaction;
+use trilith_cluster::records::format::THIRTEENTH;
+use trilith_config::secrets::Secret;
 
 use crate::access::{bearer_text, last};
 use crate::call::Call;

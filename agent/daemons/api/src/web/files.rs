@@ -10,7 +10,7 @@ use axum::http::header::{
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use axum::response::Response;
 use tokio::task::spawn_blocking;
-use trilith_core::types::names::sha256_hex;
+use trilith_types::names::sha256_hex;
 
 /// The Content Security Policy of all documents.
 const POLICY: &str = "default-src 'none'; script-src 'self'; connect-src 'self'; base-uri 'none'; \

@@ -19,7 +19,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tracing::info;
-use trilith_core::cluster::access::tickets;
+use trilith_cluster::access::tickets;
 use trilith_http::browser::REPEATABLE;
 use trilith_http::listen::probe;
 

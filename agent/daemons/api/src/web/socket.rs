@@ -24,7 +24,7 @@ use tokio::io::{
 };
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio_websockets::{Limits, Message, ServerBuilder, WebSocketStream};
-use trilith_core::cluster::vms::api::{CONSOLE, SCREEN};
+use trilith_cluster::vms::api::{CONSOLE, SCREEN};
 
 use crate::failure::Failure;
 

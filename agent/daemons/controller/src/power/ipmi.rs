@@ -2,10 +2,10 @@
 
 use std::process::Output;
 
-use trilith_core::cluster::fencing::bmc::{self, Server, Servers};
-use trilith_core::node::render::rollout::settings::Login;
-use trilith_core::types::names::NodeId;
+use trilith_cluster::fencing::bmc::{self, Server, Servers};
 use trilith_host::program::Program;
+use trilith_node::render::rollout::settings::Login;
+use trilith_types::names::NodeId;
 
 use super::logins::{password, refused};
 use super::{PowerError, last_line, run};

@@ -7,7 +7,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
-use trilith_core::node::render::rollout::settings::Login;
+use trilith_node::render::rollout::settings::Login;
 
 use super::PowerError;
 

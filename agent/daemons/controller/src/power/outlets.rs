@@ -5,11 +5,11 @@
 use std::fs;
 use std::net::IpAddr;
 
-use trilith_core::cluster::fencing::bmc::identify_outlet;
-use trilith_core::config::cluster_file::PduAgent;
-use trilith_core::node::render::rollout::settings::{NodeEntry, OutletEntry};
-use trilith_core::types::names::Host;
+use trilith_cluster::fencing::bmc::identify_outlet;
+use trilith_config::cluster_file::PduAgent;
 use trilith_host::program::Program;
+use trilith_node::render::rollout::settings::{NodeEntry, OutletEntry};
+use trilith_types::names::Host;
 
 use super::logins::{password, refused};
 use super::{PowerError, last_line, run};

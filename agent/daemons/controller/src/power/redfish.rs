@@ -16,10 +16,10 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
-use trilith_core::cluster::fencing::bmc::{self, Server, Servers};
-use trilith_core::node::render::rollout::settings::BmcEntry;
-use trilith_core::types::names::{Host, NodeId, hex};
+use trilith_cluster::fencing::bmc::{self, Server, Servers};
 use trilith_host::net::Stream;
+use trilith_node::render::rollout::settings::BmcEntry;
+use trilith_types::names::{Host, NodeId, hex};
 
 use super::logins::{password, refused};
 use super::{LIMIT, PowerError, last_line};

@@ -4,10 +4,10 @@ use std::future::pending;
 use std::sync::Arc;
 
 use tokio::sync::watch;
-use trilith_core::cluster::records::Snapshot;
-use trilith_core::cluster::vms::moves::Requests;
-use trilith_core::cluster::vms::placement::rollout::Records;
-use trilith_core::node::render::rollout::settings::Settings;
+use trilith_cluster::records::Snapshot;
+use trilith_cluster::vms::moves::Requests;
+use trilith_cluster::vms::placement::rollout::Records;
+use trilith_node::render::rollout::settings::Settings;
 
 /// Replaces the requests and the records. A change of the records alone begins no round: otherwise each change of a VM
 /// would make every node read the reports of all others.

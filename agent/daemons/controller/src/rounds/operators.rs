@@ -4,12 +4,12 @@ use std::fmt::Display;
 
 use tokio::time::{Instant, sleep_until};
 use tracing::info;
-use trilith_core::cluster::rollout::command::{Command, Operator, OperatorCommand, command};
-use trilith_core::cluster::rollout::majors::{self, Majors};
-use trilith_core::cluster::rollout::{Request, View, needs_vms, outage};
-use trilith_core::cluster::shutdown::Action;
-use trilith_core::types::problem::Problem;
+use trilith_cluster::rollout::command::{Command, Operator, OperatorCommand, command};
+use trilith_cluster::rollout::majors::{self, Majors};
+use trilith_cluster::rollout::{Request, View, needs_vms, outage};
+use trilith_cluster::shutdown::Action;
 use trilith_host::task;
+use trilith_types::problem::Problem;
 
 use super::{Rounds, news};
 use crate::ceph::Hosts;

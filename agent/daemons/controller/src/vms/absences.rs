@@ -1,18 +1,18 @@
-//! Sets and removes `noout` for nodes that are away on purpose ([`trilith_core::cluster::shutdown::noout`]).
+//! Sets and removes `noout` for nodes that are away on purpose ([`trilith_cluster::shutdown::noout`]).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::time::Instant;
 use tracing::{info, warn};
-use trilith_core::cluster::records::{Key, Snapshot, Transaction};
-use trilith_core::cluster::rollout::monitors::AnswerError;
-use trilith_core::cluster::shutdown::noout::{self, Absences, Nodes};
-use trilith_core::cluster::vms::decision::View;
-use trilith_core::node::ceph::pools::answer::Reply;
-use trilith_core::node::render::rollout::settings::NodeEntry;
-use trilith_core::types::names::NodeId;
+use trilith_cluster::records::{Key, Snapshot, Transaction};
+use trilith_cluster::rollout::monitors::AnswerError;
+use trilith_cluster::shutdown::noout::{self, Absences, Nodes};
+use trilith_cluster::vms::decision::View;
 use trilith_host::task::JoinSet;
+use trilith_node::ceph::pools::answer::Reply;
+use trilith_node::render::rollout::settings::NodeEntry;
+use trilith_types::names::NodeId;
 
 use crate::ceph::{CephError, accepted, ask};
 

@@ -6,17 +6,17 @@ use std::time::Duration;
 
 use tokio::sync::watch::{self, Receiver, Sender};
 use tokio::time::{Instant, sleep};
-use trilith_core::cluster::vms::placement::balance::usage::{Meter, Usage};
-use trilith_core::cluster::vms::placement::load::Load;
-use trilith_core::node::libvirt::Libvirt;
-use trilith_core::node::render::monitor::METRICS;
-use trilith_core::node::vms::orders::Vms;
-use trilith_core::types::names::VmId;
-use trilith_core::types::status::Details;
-use trilith_core::types::status::hosting::Hosting;
-use trilith_core::types::subject::Subject as _;
-use trilith_core::types::vms::Seen;
+use trilith_cluster::vms::placement::balance::usage::{Meter, Usage};
+use trilith_cluster::vms::placement::load::Load;
 use trilith_host::{fs, task};
+use trilith_node::libvirt::Libvirt;
+use trilith_node::render::monitor::METRICS;
+use trilith_node::vms::orders::Vms;
+use trilith_types::names::VmId;
+use trilith_types::status::Details;
+use trilith_types::status::hosting::Hosting;
+use trilith_types::subject::Subject as _;
+use trilith_types::vms::Seen;
 
 use crate::host::{self, HostError};
 

@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use serde_json::json;
 use tokio::time::Instant;
-use trilith_core::cluster::records::Transaction;
-use trilith_core::cluster::vms::changes::places;
-use trilith_core::cluster::vms::decision::View;
-use trilith_core::cluster::vms::placement::balance::automatic::{self, Persistence};
-use trilith_core::cluster::vms::placement::balance::suggestions::Facts;
-use trilith_core::config::cluster_file::Balance;
-use trilith_core::node::ceph::pools::answer::Reply;
-use trilith_core::node::render::rollout::settings::Settings;
-use trilith_core::types::names::VmId;
+use trilith_cluster::records::Transaction;
+use trilith_cluster::vms::changes::places;
+use trilith_cluster::vms::decision::View;
+use trilith_cluster::vms::placement::balance::automatic::{self, Persistence};
+use trilith_cluster::vms::placement::balance::suggestions::Facts;
+use trilith_config::cluster_file::Balance;
 use trilith_host::task::JoinSet;
+use trilith_node::ceph::pools::answer::Reply;
+use trilith_node::render::rollout::settings::Settings;
+use trilith_types::names::VmId;
 use trilith_zookeeper::Cache;
 
 use super::failures::Failures;

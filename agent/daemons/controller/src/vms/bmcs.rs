@@ -8,12 +8,12 @@ use axum::http::StatusCode;
 use axum::routing::post;
 use axum::{Json, Router};
 use tokio::time::{Instant, timeout};
-use trilith_core::cluster::fencing::bmc::{Problems, Servers};
-use trilith_core::cluster::records::{Key, Snapshot, Transaction};
-use trilith_core::cluster::selftest::probes::{POWER, Power};
-use trilith_core::node::render::rollout::settings::NodeEntry;
-use trilith_core::types::names::NodeId;
+use trilith_cluster::fencing::bmc::{Problems, Servers};
+use trilith_cluster::records::{Key, Snapshot, Transaction};
+use trilith_cluster::selftest::probes::{POWER, Power};
 use trilith_host::task::JoinSet;
+use trilith_node::render::rollout::settings::NodeEntry;
+use trilith_types::names::NodeId;
 
 use super::failures::Failures;
 use crate::power::{Device, Switch};

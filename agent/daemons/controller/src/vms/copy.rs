@@ -1,12 +1,12 @@
-//! Keeps the copy of the records in Ceph, and fills a new ZooKeeper from it ([`trilith_core::cluster::records::copy`]).
+//! Keeps the copy of the records in Ceph, and fills a new ZooKeeper from it ([`trilith_cluster::records::copy`]).
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 use tracing::{info, warn};
-use trilith_core::cluster::records::copy::{MARK, State, Step, VOLUME, next};
-use trilith_core::cluster::records::{ANY, Transaction};
-use trilith_core::cluster::vms::storage::jobs::Request;
+use trilith_cluster::records::copy::{MARK, State, Step, VOLUME, next};
+use trilith_cluster::records::{ANY, Transaction};
+use trilith_protocol::volumes::jobs::Request;
 use trilith_zookeeper::{Access, Cache, Change, Store, StoreError};
 
 use super::worker::{Outcome, Worker};

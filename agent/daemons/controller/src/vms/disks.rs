@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use trilith_core::cluster::records::{Snapshot, Transaction};
-use trilith_core::cluster::vms::Vm;
-use trilith_core::cluster::vms::changes::disks::completed;
-use trilith_core::cluster::vms::disks::{self, Stage};
-use trilith_core::cluster::vms::storage::Command;
-use trilith_core::cluster::vms::storage::jobs::Request;
-use trilith_core::types::names::VmId;
+use trilith_cluster::records::{Snapshot, Transaction};
+use trilith_cluster::vms::Vm;
+use trilith_cluster::vms::changes::disks::completed;
+use trilith_cluster::vms::disks::{self, Stage};
+use trilith_protocol::volumes::Command;
+use trilith_protocol::volumes::jobs::Request;
+use trilith_types::names::VmId;
 
 use super::worker::{Outcome, Worker};
 

@@ -1,4 +1,4 @@
-//! Publishes the names of VMs in the site's DNS ([`trilith_core::cluster::networks::publish`]). A task compares one zone at a
+//! Publishes the names of VMs in the site's DNS ([`trilith_cluster::networks::publish`]). A task compares one zone at a
 //! time, so that no decision waits for the server.
 
 use std::collections::BTreeMap;
@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use tracing::{info, warn};
-use trilith_core::cluster::backups::owner;
-use trilith_core::cluster::networks::publish::{self, Desired, Plan, Published};
-use trilith_core::cluster::records::{Key, Snapshot, Transaction};
-use trilith_core::config::cluster_file::dns::Publish;
-use trilith_core::config::secrets::Secret;
-use trilith_core::node::render::rollout::settings::Settings;
-use trilith_core::types::names::DomainName;
+use trilith_cluster::backups::owner;
+use trilith_cluster::networks::publish::{self, Desired, Plan, Published};
+use trilith_cluster::records::{Key, Snapshot, Transaction};
+use trilith_config::cluster_file::dns::Publish;
+use trilith_config::secrets::Secret;
 use trilith_dns::{Client, DnsError};
 use trilith_host::task::JoinSet;
+use trilith_node::render::rollout::settings::Settings;
+use trilith_types::names::DomainName;
 
 /// The TTL of the records in seconds. It is short, because another VM may get the name or the address of a deleted one.
 const TTL: u32 = 60;

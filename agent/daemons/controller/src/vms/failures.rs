@@ -4,20 +4,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tokio::time::Instant;
-use trilith_core::cluster::fencing::bmc::{Server, Servers};
-use trilith_core::cluster::fencing::patience::Patience;
-use trilith_core::cluster::fencing::{self, Facts, Fence, Step};
-use trilith_core::cluster::records::{Key, Snapshot, Table, Transaction, Versioned};
-use trilith_core::cluster::upstream;
-use trilith_core::cluster::vms::decision::{NodeView, View};
-use trilith_core::cluster::vms::format::NINTH;
-use trilith_core::cluster::vms::placement::prospects::Prospects;
-use trilith_core::cluster::vms::placement::recovery::{self, Recovery};
-use trilith_core::cluster::vms::{NodeVms, Vm, placement};
-use trilith_core::config::cluster_file::availability::Policy;
-use trilith_core::node::render::rollout::settings::NodeEntry;
-use trilith_core::types::names::NodeId;
-use trilith_core::types::status::hosting::Hosting;
+use trilith_cluster::fencing::bmc::{Server, Servers};
+use trilith_cluster::fencing::patience::Patience;
+use trilith_cluster::fencing::{self, Facts, Fence, Step};
+use trilith_cluster::records::format::NINTH;
+use trilith_cluster::records::{Key, Snapshot, Table, Transaction, Versioned};
+use trilith_cluster::upstream;
+use trilith_cluster::vms::decision::{NodeView, View};
+use trilith_cluster::vms::placement;
+use trilith_cluster::vms::placement::prospects::Prospects;
+use trilith_cluster::vms::placement::recovery::{self, Recovery};
+use trilith_cluster::vms::{NodeVms, Vm};
+use trilith_config::cluster_file::availability::Policy;
+use trilith_node::render::rollout::settings::NodeEntry;
+use trilith_types::names::NodeId;
+use trilith_types::status::hosting::Hosting;
 
 /// Whether there is a hold. `now`: seconds since 1970-01-01 UTC.
 pub(super) fn is_held(records: &Snapshot, now: u64) -> bool {
@@ -218,7 +219,7 @@ impl<'a> Failures<'a> {
     /// The nodes that get no VMs because they have lost the upstream network.
     fn avoided(&self) -> BTreeSet<NodeId> {
         let live = self.reports.iter().filter(|(id, _)| self.is_alive(**id));
-        upstream::avoided(live.map(|(id, it)| (id, *it)))
+        trilith_cluster::vms::placement::avoided(live.map(|(id, it)| (id, *it)))
     }
 
     /// The capacity of the nodes.

@@ -1,4 +1,4 @@
-//! Carries out the steps of [`trilith_core::cluster::fencing`]. Commands for Ceph, BMCs and PDUs run in tasks, because
+//! Carries out the steps of [`trilith_cluster::fencing`]. Commands for Ceph, BMCs and PDUs run in tasks, because
 //! they can take many seconds.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,14 +9,14 @@ use serde_json::Value;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
-use trilith_core::cluster::fencing::bmc::Servers;
-use trilith_core::cluster::fencing::patience::Patience;
-use trilith_core::cluster::fencing::{Facts, Fence, Step, ceph};
-use trilith_core::cluster::records::{Key, Transaction, Versioned};
-use trilith_core::cluster::vms::decision::View;
-use trilith_core::node::render::rollout::settings::NodeEntry;
-use trilith_core::types::names::{NodeId, NodeName};
+use trilith_cluster::fencing::bmc::Servers;
+use trilith_cluster::fencing::patience::Patience;
+use trilith_cluster::fencing::{Facts, Fence, Step, ceph};
+use trilith_cluster::records::{Key, Transaction, Versioned};
+use trilith_cluster::vms::decision::View;
 use trilith_host::task::JoinSet;
+use trilith_node::render::rollout::settings::NodeEntry;
+use trilith_types::names::{NodeId, NodeName};
 use trilith_zookeeper::{Store, StoreError};
 
 use super::evidence::Evidence;

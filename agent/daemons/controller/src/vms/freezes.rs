@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use trilith_core::cluster::records::{ANY, Key, Kind, Snapshot, Transaction};
-use trilith_core::cluster::vms::Vm;
-use trilith_core::cluster::vms::snapshots::freezes::Results;
-use trilith_core::types::names::VmId;
+use trilith_cluster::records::{ANY, Key, Kind, Snapshot, Transaction};
+use trilith_cluster::vms::Vm;
+use trilith_cluster::vms::snapshots::freezes::Results;
+use trilith_types::names::VmId;
 
 /// All VMs with their results, also those in the trash.
 pub(super) fn all_vms(records: &Snapshot) -> BTreeMap<VmId, Vm> {

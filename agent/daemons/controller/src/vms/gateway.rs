@@ -1,4 +1,4 @@
-//! Watches whether the gateway of the upstream network answers ([`trilith_core::cluster::upstream`]).
+//! Watches whether the gateway of the upstream network answers ([`trilith_cluster::upstream`]).
 
 use std::io::ErrorKind;
 use std::net::IpAddr;
@@ -7,12 +7,12 @@ use std::time::Duration;
 use tokio::sync::watch::{self, Receiver, Sender};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tracing::warn;
-use trilith_core::cluster::records::Snapshot;
-use trilith_core::cluster::upstream::{Contact, Upstream, Watch, is_resolved};
-use trilith_core::node::peers::PORT;
-use trilith_core::node::render::rollout::settings::Settings;
-use trilith_core::types::names::NodeId;
+use trilith_cluster::records::Snapshot;
+use trilith_cluster::upstream::{Contact, Upstream, Watch, is_resolved};
 use trilith_host::{fs, net, task};
+use trilith_node::peers::PORT;
+use trilith_node::render::rollout::settings::Settings;
+use trilith_types::names::NodeId;
 
 use super::stopping;
 

@@ -10,15 +10,15 @@ use tokio::net::TcpStream;
 use tokio::sync::watch::{Receiver, Sender};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tracing::{info, warn};
-use trilith_core::cluster::keeper::health::{Check, Health, PERIOD};
-use trilith_core::cluster::vms::api::PORT;
-use trilith_core::node::ceph::Ceph;
-use trilith_core::node::services::owned::rollout::SECRETS;
-use trilith_core::node::var_space::Var;
-use trilith_core::types::status::SubjectStatus;
-use trilith_core::types::subject::Subject as _;
+use trilith_cluster::vms::api::PORT;
 use trilith_host::Boxed;
 use trilith_http::HttpError;
+use trilith_node::ceph::Ceph;
+use trilith_node::services::owned::rollout::SECRETS;
+use trilith_node::var_space::Var;
+use trilith_protocol::keeper::health::{Check, Health, PERIOD};
+use trilith_types::status::SubjectStatus;
+use trilith_types::subject::Subject as _;
 
 use crate::host;
 

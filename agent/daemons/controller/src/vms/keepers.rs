@@ -1,10 +1,10 @@
 //! Reads the state of keepers and fences for the rollout.
 
-use trilith_core::cluster::fencing::Node;
-use trilith_core::cluster::keepers::Keepers;
-use trilith_core::cluster::records::{Key, Snapshot};
-use trilith_core::cluster::vms::moves::Requests;
-use trilith_core::node::render::rollout::settings::Settings;
+use trilith_cluster::fencing::Node;
+use trilith_cluster::keepers::Keepers;
+use trilith_cluster::records::{Key, Snapshot};
+use trilith_cluster::vms::moves::Requests;
+use trilith_node::render::rollout::settings::Settings;
 
 /// The state in the records.
 pub(super) fn read(settings: &Settings, records: &Snapshot) -> Keepers {

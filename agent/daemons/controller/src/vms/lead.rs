@@ -9,18 +9,18 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
-use trilith_core::cluster::records::part::Publisher;
-use trilith_core::cluster::records::{Key, Snapshot, TREE, Transaction, Versioned};
-use trilith_core::cluster::shutdown::site::Phase;
-use trilith_core::cluster::vms::changes::drain;
-use trilith_core::cluster::vms::decision::{View, next};
-use trilith_core::cluster::vms::placement::recovery::Recovery;
-use trilith_core::cluster::vms::snapshots::Witnesses;
-use trilith_core::cluster::vms::storage::jobs::Answers;
-use trilith_core::cluster::vms::{Vm, cpus};
-use trilith_core::node::render::records::Accounts;
-use trilith_core::node::render::rollout::settings::{NodeEntry, Settings};
-use trilith_core::types::names::{NodeId, VmId};
+use trilith_cluster::records::part::Publisher;
+use trilith_cluster::records::{Key, Snapshot, TREE, Transaction, Versioned};
+use trilith_cluster::shutdown::site::Phase;
+use trilith_cluster::vms::changes::drain;
+use trilith_cluster::vms::decision::{View, next};
+use trilith_cluster::vms::placement::recovery::Recovery;
+use trilith_cluster::vms::snapshots::Witnesses;
+use trilith_cluster::vms::{Vm, cpus, deadlines};
+use trilith_node::render::records::Accounts;
+use trilith_node::render::rollout::settings::{NodeEntry, Settings};
+use trilith_protocol::volumes::jobs::Answers;
+use trilith_types::names::{NodeId, VmId};
 use trilith_zookeeper::{Access, Cache, Store, StoreError};
 
 use super::absences::Flags;
@@ -190,7 +190,7 @@ impl Lead {
             results.extend(self.flags.round(&self.nodes, &view, records));
         }
         let time = trilith_clock::time();
-        let due = time.permit(next(&view), &view);
+        let due = deadlines::permitted(time, next(&view), &view);
         let (changes, mut jobs) = steps::sort(due, &view.vms, versions, records);
         self.held.retain(|_, until| *until > Instant::now());
         jobs.retain(|job| job.task != Task::Count || !self.held.contains_key(&job.vm.id));

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use tokio::time::{Interval, MissedTickBehavior, interval};
-use trilith_core::cluster::records::{Key, Kind, Snapshot};
-use trilith_core::cluster::vms::{NodeVms, Vm};
-use trilith_core::types::names::{NodeId, VmId};
-use trilith_core::types::networks::catalog::{Catalog, REPORT, Report};
+use trilith_cluster::records::{Key, Kind, Snapshot};
+use trilith_cluster::vms::{NodeVms, Vm};
 use trilith_host::fs;
+use trilith_types::names::{NodeId, VmId};
+use trilith_types::networks::catalog::{Catalog, REPORT, Report};
 
 /// The time between two looks at the report.
 const PERIOD: Duration = Duration::from_millis(500);

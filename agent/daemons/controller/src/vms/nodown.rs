@@ -1,13 +1,13 @@
-//! Sets and removes `nodown` for the shutdown of the cluster ([`trilith_core::cluster::shutdown::nodown`]).
+//! Sets and removes `nodown` for the shutdown of the cluster ([`trilith_cluster::shutdown::nodown`]).
 
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 use tracing::warn;
-use trilith_core::cluster::shutdown::nodown;
-use trilith_core::node::ceph::pools::answer::Reply;
+use trilith_cluster::shutdown::nodown;
 use trilith_host::task::JoinSet;
+use trilith_node::ceph::pools::answer::Reply;
 
 use crate::ceph::{CephError, accepted, administer};
 

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use tokio::task::AbortHandle;
 use tokio::time::{interval, timeout};
-use trilith_core::cluster::vms::Vm;
-use trilith_core::types::names::VmId;
+use trilith_cluster::vms::Vm;
 use trilith_host::net::connect_tcp;
 use trilith_host::task::JoinSet;
+use trilith_types::names::VmId;
 
 /// The time between two attempts to connect, and their time limit.
 const PERIOD: Duration = Duration::from_secs(2);

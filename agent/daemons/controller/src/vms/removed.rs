@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use trilith_core::cluster::records::Snapshot;
-use trilith_core::cluster::vms::decision::NodeView;
-use trilith_core::node::render::rollout::settings::NodeEntry;
-use trilith_core::types::names::NodeId;
+use trilith_cluster::records::Snapshot;
+use trilith_cluster::vms::decision::NodeView;
+use trilith_node::render::rollout::settings::NodeEntry;
+use trilith_types::names::NodeId;
 
 /// The removed nodes, for the decisions about VMs. Their addresses are unknown, so only a person can fence them now.
 pub(super) fn views(

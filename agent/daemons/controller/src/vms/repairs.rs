@@ -3,12 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use trilith_core::cluster::records::{Key, Snapshot, Transaction};
-use trilith_core::cluster::vms::decision::{NodeView, View};
-use trilith_core::cluster::vms::placement::balance::{self, Repaired};
-use trilith_core::cluster::vms::{Vm, moves};
-use trilith_core::node::render::rollout::settings::Settings;
-use trilith_core::types::names::{VmId, VmName};
+use trilith_cluster::records::{Key, Snapshot, Transaction};
+use trilith_cluster::vms::decision::{NodeView, View};
+use trilith_cluster::vms::placement::balance::{self, Repaired};
+use trilith_cluster::vms::{Vm, moves};
+use trilith_node::render::rollout::settings::Settings;
+use trilith_types::names::{VmId, VmName};
 
 use super::failures::Failures;
 use super::lead;

@@ -1,12 +1,12 @@
 //! Closes the root of ZooKeeper to clients without an account, and keeps the present passwords in its access list.
 
-use trilith_core::cluster::records::Snapshot;
-use trilith_core::cluster::vms::NodeVms;
-use trilith_core::cluster::vms::format::FOURTEENTH;
-use trilith_core::node::render::patroni::NAMESPACE;
-use trilith_core::node::render::records::{Accounts, WRITER};
-use trilith_core::node::render::rollout::settings::{ACCOUNT, Settings};
-use trilith_core::types::names::NodeId;
+use trilith_cluster::records::Snapshot;
+use trilith_cluster::records::format::FOURTEENTH;
+use trilith_cluster::vms::NodeVms;
+use trilith_node::render::patroni::NAMESPACE;
+use trilith_node::render::records::{Accounts, WRITER};
+use trilith_node::render::rollout::settings::{ACCOUNT, Settings};
+use trilith_types::names::NodeId;
 use trilith_zookeeper::{RootAccounts, Store, StoreError};
 
 /// The root, as one session of a coordinator sees it.

@@ -1,19 +1,19 @@
-//! Chooses between all records and the part that concerns this node ([`trilith_core::cluster::records::part`]).
+//! Chooses between all records and the part that concerns this node ([`trilith_cluster::records::part`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
-use trilith_core::cluster::keeper::STORED_ORDERS;
-use trilith_core::cluster::records::TREE;
-use trilith_core::cluster::records::part::Interest;
-use trilith_core::cluster::shutdown::{ENDING, MOVING};
-use trilith_core::cluster::upstream::Contact;
-use trilith_core::cluster::vms::Vm;
-use trilith_core::node::render::rollout::settings::Settings;
-use trilith_core::node::vms::arrival::KNOWN;
-use trilith_core::types::names::VmId;
+use trilith_cluster::records::TREE;
+use trilith_cluster::records::part::Interest;
+use trilith_cluster::upstream::Contact;
+use trilith_cluster::vms::Vm;
 use trilith_host::fs;
+use trilith_node::render::rollout::settings::Settings;
+use trilith_node::vms::arrival::KNOWN;
+use trilith_protocol::keeper::STORED_ORDERS;
+use trilith_protocol::shutdown::{ENDING, MOVING};
+use trilith_types::names::VmId;
 use trilith_zookeeper::{Cache, Store, StoreError};
 
 use super::QUIET;

@@ -1,19 +1,19 @@
-//! The shutdown of the whole cluster ([`trilith_core::cluster::shutdown::site`]): the part of each node, and that of the
+//! The shutdown of the whole cluster ([`trilith_cluster::shutdown::site`]): the part of each node, and that of the
 //! coordinator with the lock.
 
 use std::collections::BTreeSet;
 
 use tokio::time::Instant;
 use tracing::warn;
-use trilith_core::cluster::records::{Key, Snapshot, Transaction};
-use trilith_core::cluster::shutdown::site::{self, Facts, Signal};
-use trilith_core::cluster::shutdown::ups::{Memory, Reading};
-use trilith_core::cluster::shutdown::{Action, nodown};
-use trilith_core::cluster::vms::decision::{Step, View};
-use trilith_core::config::cluster_file::availability::Policy;
-use trilith_core::node::render::records::Accounts;
-use trilith_core::node::render::rollout::settings::Settings;
-use trilith_core::types::names::NodeId;
+use trilith_cluster::records::{Key, Snapshot, Transaction};
+use trilith_cluster::shutdown::site::{self, Facts, Signal};
+use trilith_cluster::shutdown::ups::{Memory, Reading};
+use trilith_cluster::shutdown::{Action, nodown};
+use trilith_cluster::vms::decision::{Step, View};
+use trilith_config::cluster_file::availability::Policy;
+use trilith_node::render::records::Accounts;
+use trilith_node::render::rollout::settings::Settings;
+use trilith_types::names::NodeId;
 use trilith_zookeeper::{Access, Cache, Store};
 
 use super::SESSION;

@@ -1,15 +1,15 @@
-//! Follows the space in Ceph, and carries out the measures against full pools ([`trilith_core::cluster::vms::space`]).
+//! Follows the space in Ceph, and carries out the measures against full pools ([`trilith_cluster::vms::space`]).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::Instant;
 use tracing::{info, warn};
-use trilith_core::cluster::records::{Snapshot, Transaction};
-use trilith_core::cluster::vms::space::{Finding, Measures};
-use trilith_core::node::ceph::space::{Space, questions};
-use trilith_core::types::names::VmId;
+use trilith_cluster::records::{Snapshot, Transaction};
+use trilith_cluster::vms::space::{Finding, Measures};
 use trilith_host::task::JoinSet;
+use trilith_node::ceph::space::{Space, questions};
+use trilith_types::names::VmId;
 
 use crate::ceph::{CephError, accepted, ask};
 

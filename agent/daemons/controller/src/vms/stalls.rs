@@ -9,11 +9,11 @@ use std::time::Duration;
 use serde_json::Value;
 use tokio::time::sleep;
 use tracing::{info, warn};
-use trilith_core::cluster::fencing::ceph;
-use trilith_core::cluster::vms::decision::View;
-use trilith_core::node::ceph::pools::answer::Reply;
-use trilith_core::types::names::{NodeId, NodeName};
+use trilith_cluster::fencing::ceph;
+use trilith_cluster::vms::decision::View;
 use trilith_host::task::JoinSet;
+use trilith_node::ceph::pools::answer::Reply;
+use trilith_types::names::{NodeId, NodeName};
 
 use super::failures::Failures;
 use crate::ceph::{CephError, accepted, administer};

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
-use trilith_core::cluster::records::{Key, LARGEST, Snapshot, Transaction, Versioned};
-use trilith_core::cluster::vms::decision::{self, Step};
-use trilith_core::cluster::vms::storage::jobs::{Rollbacks, STALLED, still_holds};
-use trilith_core::cluster::vms::{Vm, snapshots};
-use trilith_core::types::names::VmId;
+use trilith_cluster::records::{Key, LARGEST, Snapshot, Transaction, Versioned};
+use trilith_cluster::vms::decision::{self, Step};
+use trilith_cluster::vms::storage::jobs::{Rollbacks, STALLED, still_holds};
+use trilith_cluster::vms::{Vm, snapshots};
+use trilith_types::names::VmId;
 use trilith_zookeeper::{Access, Cache, Store, StoreError};
 
 use super::work::{Job, Task};
@@ -179,7 +179,7 @@ fn joined(changes: &[Transaction]) -> Transaction {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
-    use trilith_core::types::names::NodeId;
+    use trilith_types::names::NodeId;
 
     use super::*;
 

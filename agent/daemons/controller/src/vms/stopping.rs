@@ -1,17 +1,18 @@
-//! Nodes that shut down ([`trilith_core::cluster::shutdown`]): the state of this one, and new nodes for the VMs of all.
+//! Nodes that shut down ([`trilith_cluster::shutdown`]): the state of this one, and new nodes for the VMs of all.
 
 use std::collections::BTreeMap;
 
-use trilith_core::cluster::records::Snapshot;
-use trilith_core::cluster::shutdown::{self, Cluster, ENDING, MOVING, Stopping};
-use trilith_core::cluster::upstream;
-use trilith_core::cluster::vms::Vm;
-use trilith_core::cluster::vms::decision::{NodeView, View};
-use trilith_core::cluster::vms::moves::Requests;
-use trilith_core::node::render::rollout::settings::Settings;
-use trilith_core::types::names::{NodeId, VmId};
-use trilith_core::types::vms::Orders;
+use trilith_cluster::records::Snapshot;
+use trilith_cluster::shutdown::{self, Cluster, Stopping};
+use trilith_cluster::upstream;
+use trilith_cluster::vms::Vm;
+use trilith_cluster::vms::decision::{NodeView, View};
+use trilith_cluster::vms::moves::Requests;
 use trilith_host::fs;
+use trilith_node::render::rollout::settings::Settings;
+use trilith_protocol::shutdown::{ENDING, MOVING};
+use trilith_types::names::{NodeId, VmId};
+use trilith_types::vms::Orders;
 
 use super::agent::State;
 use super::failures::Failures;

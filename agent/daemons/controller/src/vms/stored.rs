@@ -1,4 +1,4 @@
-//! Keeps a copy of the fences on the disk ([`trilith_core::cluster::keeper::STORED_FENCES`]). A task of its own writes it,
+//! Keeps a copy of the fences on the disk ([`trilith_protocol::keeper::STORED_FENCES`]). A task of its own writes it,
 //! so that a slow disk holds up neither reports nor orders.
 
 use std::future::pending;
@@ -9,8 +9,8 @@ use std::time::Duration;
 use tokio::sync::watch::{self, Receiver, Sender};
 use tokio::time::sleep;
 use tracing::warn;
-use trilith_core::cluster::keeper::Fenced;
 use trilith_host::{fs, task};
+use trilith_protocol::keeper::Fenced;
 
 /// The pause after a failed write.
 const AGAIN: Duration = Duration::from_secs(5);

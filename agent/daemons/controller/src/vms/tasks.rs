@@ -2,12 +2,12 @@
 
 use std::cmp::Reverse;
 
-use trilith_core::cluster::records::{Key, Snapshot, Transaction};
-use trilith_core::cluster::vms::FORMAT;
-use trilith_core::cluster::vms::api::view::Nodes;
-use trilith_core::cluster::vms::decision::View;
-use trilith_core::cluster::vms::placement::balance::automatic::is_needed;
-use trilith_core::cluster::vms::tasks::{Task, TaskState, expired, without_repetitions};
+use trilith_cluster::records::format::FORMAT;
+use trilith_cluster::records::{Key, Snapshot, Transaction};
+use trilith_cluster::vms::api::view::Nodes;
+use trilith_cluster::vms::decision::View;
+use trilith_cluster::vms::placement::balance::automatic::is_needed;
+use trilith_cluster::vms::tasks::{Task, TaskState, expired, without_repetitions};
 
 /// The changes of all tasks that are due.
 pub(super) fn changes(records: &Snapshot, view: &View) -> Vec<Transaction> {

@@ -3,14 +3,14 @@
 
 use std::collections::BTreeMap;
 
-use trilith_core::cluster::fencing::bmc::Server;
-use trilith_core::cluster::records::{Key, Kind, TREE, folders};
-use trilith_core::cluster::upstream::Upstream;
-use trilith_core::cluster::vms::NodeVms;
-use trilith_core::node::render::records::{Accounts, READER};
-use trilith_core::node::render::rollout::settings::{ACCOUNT, NodeEntry, Settings};
-use trilith_core::types::networks::catalog::Report;
-use trilith_core::types::vms::features::Features;
+use trilith_cluster::fencing::bmc::Server;
+use trilith_cluster::records::{Key, Kind, TREE, folders};
+use trilith_cluster::upstream::Upstream;
+use trilith_cluster::vms::NodeVms;
+use trilith_node::render::records::{Accounts, READER};
+use trilith_node::render::rollout::settings::{ACCOUNT, NodeEntry, Settings};
+use trilith_types::networks::catalog::Report;
+use trilith_types::vms::features::Features;
 use trilith_zookeeper::{Access, Change, Store, StoreError, acl};
 
 use super::steps::unless_changed;

@@ -1,4 +1,4 @@
-//! Watches the UPS, publishes its state, and sends `ups.command` ([`trilith_core::cluster::shutdown::ups`]).
+//! Watches the UPS, publishes its state, and sends `ups.command` ([`trilith_cluster::shutdown::ups`]).
 
 use std::future::pending;
 use std::time::Duration;
@@ -6,12 +6,12 @@ use std::time::Duration;
 use tokio::sync::watch::{self, Receiver, Sender};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
-use trilith_core::cluster::records::Key;
-use trilith_core::cluster::shutdown::site::Phase;
-use trilith_core::cluster::shutdown::ups::{Reading, Watch};
-use trilith_core::node::render::rollout::settings::{Settings, UpsEntry};
-use trilith_core::types::names::NodeId;
+use trilith_cluster::records::Key;
+use trilith_cluster::shutdown::site::Phase;
+use trilith_cluster::shutdown::ups::{Reading, Watch};
 use trilith_host::task;
+use trilith_node::render::rollout::settings::{Settings, UpsEntry};
+use trilith_types::names::NodeId;
 use trilith_zookeeper::{Access, Cache, Store, StoreError};
 
 use super::steps::unless_changed;

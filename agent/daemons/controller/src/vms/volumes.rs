@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use trilith_core::cluster::records::{Key, Snapshot, Transaction, Versioned};
-use trilith_core::cluster::vms::storage::jobs::Request;
-use trilith_core::cluster::vms::volume::{Step, Volume};
+use trilith_cluster::records::{Key, Snapshot, Transaction, Versioned};
+use trilith_cluster::vms::volume::{Step, Volume};
+use trilith_protocol::volumes::jobs::Request;
 
 use super::worker::{Outcome, Worker};
 

@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use trilith_core::cluster::keeper::watches;
-use trilith_core::cluster::vms::decision::View;
-use trilith_core::cluster::vms::snapshots;
-use trilith_core::types::names::VmId;
+use trilith_cluster::vms::decision::View;
+use trilith_cluster::vms::snapshots;
+use trilith_protocol::keeper::watches;
+use trilith_types::names::VmId;
 
 /// The longest wait.
 const LONGEST: Duration = Duration::from_millis(watches::LONGEST);

@@ -3,10 +3,11 @@
 
 use std::time::Duration;
 
-use trilith_core::cluster::vms::decision::View;
-use trilith_core::cluster::vms::storage::jobs::{Request, Rollbacks};
-use trilith_core::cluster::vms::storage::{self, Command};
-use trilith_core::cluster::vms::{Vm, Volumes, certificates, snapshots};
+use trilith_cluster::vms::decision::View;
+use trilith_cluster::vms::storage::jobs::Rollbacks;
+use trilith_cluster::vms::{Vm, Volumes, certificates, snapshots, storage};
+use trilith_protocol::volumes::Command;
+use trilith_protocol::volumes::jobs::Request;
 
 use super::watches::Watches;
 use super::worker::{Outcome, Worker};

@@ -1,18 +1,18 @@
 //! A process of `trilith-rbd` that carries out [`Jobs`]. It starts with the first job, and ends with the last.
 
 use std::future::pending;
-use std::io;
-use std::mem;
 use std::time::Duration;
+use std::{io, mem};
 
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
-use trilith_core::cluster::vms::storage::PROGRAM;
-use trilith_core::cluster::vms::storage::jobs::{Answers, Jobs, Message, Request, STALLED};
+use trilith_cluster::vms::storage::PROGRAM;
+use trilith_cluster::vms::storage::jobs::{Jobs, STALLED};
 use trilith_host::program::{Child, Program, Reader};
 use trilith_host::task::JoinSet;
+use trilith_protocol::volumes::jobs::{Answers, Message, Request};
 
 use crate::ceph::CephError;
 

@@ -3,7 +3,7 @@
 use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Instant;
 
-use trilith_core::cluster::vms::stops::Writes;
+use trilith_protocol::shutdown::Writes;
 
 /// The progress of one request.
 pub(super) struct Progress {

@@ -13,7 +13,7 @@ use std::{fs, thread};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::{Value, json};
-use trilith_core::node::vms::orders::AGAIN;
+use trilith_node::vms::orders::AGAIN;
 
 use super::progress::Progress;
 use super::{PERIOD, pause};

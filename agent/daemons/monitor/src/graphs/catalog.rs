@@ -1,6 +1,6 @@
 //! The graphs that exist. The dashboard for Grafana is made from the same list.
 
-use trilith_core::cluster::history::Graph;
+use trilith_cluster::history::Graph;
 
 /// A graph.
 pub(super) struct Definition {

@@ -2,14 +2,14 @@
 
 use anyhow::{Result, bail};
 use serde_json::Value;
-use trilith_core::cluster::overview::{PoolSpace, float};
-use trilith_core::cluster::vms::pools::{COPIES, QUESTION, count_all_copies};
-use trilith_core::cluster::vms::space::Rooms;
-use trilith_core::node::ceph::pools::Pools;
-use trilith_core::node::ceph::pools::answer::Reply;
-use trilith_core::node::ceph::space::{Space, questions};
-use trilith_core::types::subject::Subject as _;
-use trilith_core::types::vms::volumes::POOL;
+use trilith_cluster::overview::{PoolSpace, float};
+use trilith_cluster::vms::pools::{COPIES, QUESTION, count_all_copies};
+use trilith_cluster::vms::space::Rooms;
+use trilith_node::ceph::pools::Pools;
+use trilith_node::ceph::pools::answer::Reply;
+use trilith_node::ceph::space::{Space, questions};
+use trilith_types::subject::Subject as _;
+use trilith_types::vms::volumes::POOL;
 
 use super::samples::Samples;
 use crate::monitor::Monitor;

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::Result;
-use trilith_core::cluster::overview::{DiskWear, float};
-use trilith_core::node::diagnosis::disks::{Disk, Health};
-use trilith_core::node::diagnosis::hardware::{Component, Condition, DISK, raid};
+use trilith_cluster::overview::{DiskWear, float};
+use trilith_node::diagnosis::disks::{Disk, Health};
+use trilith_node::diagnosis::hardware::{Component, Condition, DISK, raid};
 
 use super::samples::Samples;
 use crate::client::{SLOW, json};

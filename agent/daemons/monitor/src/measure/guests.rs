@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use trilith_core::cluster::drain::STATE;
-use trilith_core::node::vm_networks::names::{self, BRIDGED, SHARED};
-use trilith_core::types::names::MacAddr;
-use trilith_core::types::vms::CARD_PREFIX;
+use trilith_node::vm_networks::names::{self, BRIDGED, SHARED};
+use trilith_protocol::drain::STATE;
+use trilith_types::names::MacAddr;
+use trilith_types::vms::CARD_PREFIX;
 
 use super::samples::{entries, read};
 

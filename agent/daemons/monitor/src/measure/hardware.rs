@@ -6,8 +6,8 @@ use std::path::Path;
 use std::time::UNIX_EPOCH;
 
 use serde::{Deserialize, Serialize};
-use trilith_core::cluster::overview::float;
-use trilith_core::node::diagnosis::hardware::{Component, Condition, FILE, bmc, condensed};
+use trilith_cluster::overview::float;
+use trilith_node::diagnosis::hardware::{Component, Condition, FILE, bmc, condensed};
 
 use super::samples::{Metric, Samples, entries, read};
 use crate::files::{self, FAULTS};

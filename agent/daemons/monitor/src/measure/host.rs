@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use nix::sys::statvfs::statvfs;
-use trilith_core::cluster::overview::{Vitals, float};
-use trilith_core::node::vm_networks::names;
+use trilith_cluster::overview::{Vitals, float};
+use trilith_node::vm_networks::names;
 
 use super::samples::{Rates, Samples, entries, field, number, read};
 

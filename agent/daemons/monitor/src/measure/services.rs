@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use trilith_core::node::services::owned::UNITS;
+use trilith_node::services::owned::UNITS;
 
 use super::guests::is_frozen;
 use super::samples::{Samples, entries, field, read};

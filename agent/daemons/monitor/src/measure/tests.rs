@@ -2,7 +2,7 @@ use std::fs;
 
 use serde_json::json;
 use tempfile::TempDir;
-use trilith_core::node::diagnosis::disks::{Disk, Health};
+use trilith_node::diagnosis::disks::{Disk, Health};
 
 use super::*;
 

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use trilith_core::cluster::overview::VmUse;
-use trilith_core::node::libvirt::Libvirt;
-use trilith_core::types::subject::Subject as _;
+use trilith_cluster::overview::VmUse;
+use trilith_node::libvirt::Libvirt;
+use trilith_types::subject::Subject as _;
 
 use super::samples::{Metric, Rates, Samples};
 use crate::monitor::Monitor;

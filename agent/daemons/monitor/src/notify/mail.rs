@@ -12,8 +12,8 @@ use lettre::transport::smtp::{self, commands};
 use reqwest::header::CONTENT_TYPE;
 use reqwest::redirect::Policy;
 use serde_json::Value;
-use trilith_core::cluster::alerts::messages::Message;
-use trilith_core::config::cluster_file::monitoring::{Mail, MailEncryption};
+use trilith_cluster::alerts::messages::Message;
+use trilith_config::cluster_file::monitoring::{Mail, MailEncryption};
 
 use super::{LIMIT, Sent};
 use crate::client::{Refused, json, outside};

@@ -3,11 +3,11 @@
 use std::fs;
 
 use anyhow::Result;
-use trilith_core::cluster::alerts::messages::{Event, Message, Notice};
-use trilith_core::config::cluster_file::monitoring::Snmp;
-use trilith_core::node::render::monitor::snmp_engine;
-use trilith_core::node::render::snmp::ROOT;
-use trilith_core::types::names::hex;
+use trilith_cluster::alerts::messages::{Event, Message, Notice};
+use trilith_config::cluster_file::monitoring::Snmp;
+use trilith_node::render::monitor::snmp_engine;
+use trilith_node::render::snmp::ROOT;
+use trilith_types::names::hex;
 
 use crate::monitor::now;
 use crate::program::{output, program};

@@ -11,12 +11,12 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, copy, sink};
 use tokio::net::{TcpStream, UdpSocket, lookup_host};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
-use trilith_core::cluster::alerts::messages::{Event, Message, Notice};
-use trilith_core::cluster::history::line;
-use trilith_core::cluster::overview::Urgency;
-use trilith_core::config::cluster_file::LogProtocol;
-use trilith_core::types::names::Endpoint;
-use trilith_core::types::utc;
+use trilith_cluster::alerts::messages::{Event, Message, Notice};
+use trilith_cluster::problems::line;
+use trilith_config::cluster_file::LogProtocol;
+use trilith_types::names::Endpoint;
+use trilith_types::problem::Urgency;
+use trilith_types::utc;
 
 /// The facility `daemon`.
 const FACILITY: u8 = 3;

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use trilith_core::node::render::snmp::ROOT;
+use trilith_node::render::snmp::ROOT;
 
 /// The longest text, in bytes.
 const TEXT: usize = 255;

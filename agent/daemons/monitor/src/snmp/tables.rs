@@ -3,14 +3,15 @@
 
 use std::collections::BTreeMap;
 
-use trilith_core::cluster::alerts::api::AlertView;
-use trilith_core::cluster::overview::{
-    DataState, Node, NodeState, Overview, QuorumState, Service, Urgency, Vitals, VmBrief,
+use trilith_cluster::alerts::api::AlertView;
+use trilith_cluster::overview::{
+    DataState, Node, NodeState, Overview, QuorumState, Service, Vitals, VmBrief,
 };
-use trilith_core::types::names::NodeId;
+use trilith_types::names::NodeId;
+use trilith_types::problem::Urgency;
 
-use super::objects::Value::{Absent, Integer};
-use super::objects::{Objects, Row, Value, amount, count, index, rounded, text, truth};
+use super::objects::Value::{self, Absent, Integer};
+use super::objects::{Objects, Row, amount, count, index, rounded, text, truth};
 use super::readings::{CELSIUS, NO_UNIT, Readings};
 use crate::monitor::State;
 

@@ -1,7 +1,7 @@
 use std::fs::{self, File};
 use std::time::SystemTime;
 
-use trilith_core::node::render::snmp::ROOT;
+use trilith_node::render::snmp::ROOT;
 
 use super::objects::{Objects, Value, count, index, text};
 use super::readings::{CELSIUS, Readings};

@@ -20,11 +20,11 @@ use rtnetlink::packet_route::route::{
 };
 use rtnetlink::packet_route::rule::{RuleAction, RuleAttribute, RuleMessage};
 use rtnetlink::packet_route::{AddressFamily, RouteNetlinkMessage as Message};
-use trilith_core::node::render::ports::VXLAN;
-use trilith_core::node::vm_networks::kernel::{Hop, Kind, Object, Route, Rule, Step};
-use trilith_core::node::vm_networks::names::{self, GROUP, PROTOCOL, SELECTOR};
-use trilith_core::node::vm_networks::notices::Notice;
-use trilith_core::types::names::MacAddr;
+use trilith_node::ports::VXLAN;
+use trilith_node::vm_networks::kernel::{Hop, Kind, Object, Route, Rule, Step};
+use trilith_node::vm_networks::names::{self, GROUP, PROTOCOL, SELECTOR};
+use trilith_node::vm_networks::notices::Notice;
+use trilith_types::names::MacAddr;
 
 use super::Kernel;
 

@@ -9,9 +9,9 @@ use rtnetlink::packet_route::link::{
     InfoData, InfoKind, InfoMacVtap, LinkAttribute, LinkFlags, LinkInfo, LinkMessage, LinkVfInfo,
     MacVtapMode, VfInfo, VfInfoMac, VfInfoSpoofCheck, VfInfoTrust, VfInfoVlan,
 };
-use trilith_core::node::vm_networks::functions::Step;
-use trilith_core::types::names::MacAddr;
-use trilith_core::types::networks::functions::Reservation;
+use trilith_node::vm_networks::functions::Step;
+use trilith_types::names::MacAddr;
+use trilith_types::networks::functions::Reservation;
 
 use super::Kernel;
 use super::apply::{index, link};

@@ -18,12 +18,10 @@ use rtnetlink::packet_route::route::{
 };
 use rtnetlink::packet_route::rule::{RuleAttribute, RuleMessage};
 use rtnetlink::packet_route::{AddressFamily, RouteNetlinkMessage as Message};
-use trilith_core::node::network::NicSelector;
-use trilith_core::node::vm_networks::kernel::{
-    Hop, Kind, Link, Object, Observed, Route, Rule, Seen,
-};
-use trilith_core::node::vm_networks::names::{self, GROUP, PROTOCOL};
-use trilith_core::types::names::MacAddr;
+use trilith_node::network::NicSelector;
+use trilith_node::vm_networks::kernel::{Hop, Kind, Link, Object, Observed, Route, Rule, Seen};
+use trilith_node::vm_networks::names::{self, GROUP, PROTOCOL};
+use trilith_types::names::MacAddr;
 
 use super::Kernel;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
-use trilith_core::cluster::replicas::orders::Check;
+use trilith_cluster::replicas::orders::Check;
 use trilith_repository::{BLOCK, difference, is_empty, piece};
 
 use super::extents::{self, Extent, Note, WHOLE};

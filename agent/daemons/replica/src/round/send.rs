@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, bail, ensure};
 use blake3::Hash;
-use trilith_core::cluster::replicas::orders::Sent;
+use trilith_cluster::replicas::orders::Sent;
 use trilith_repository::{Meter, parallel, piece};
 
 use super::extents::{self, Extent, WHOLE};

@@ -7,7 +7,7 @@ use std::os::unix::net::UnixStream;
 use std::thread;
 
 use fastrand::Rng;
-use trilith_core::cluster::replicas::orders::{Check, Sent};
+use trilith_cluster::replicas::orders::{Check, Sent};
 use trilith_repository::{BLOCK, Meter, SECTOR, is_empty};
 
 use super::*;

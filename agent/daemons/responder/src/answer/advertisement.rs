@@ -1,6 +1,6 @@
 //! Router advertisements (RFC 4861, 4.2; RFC 8106). They send the VM to DHCP for its address.
 
-use trilith_core::node::vm_networks::answers::Port;
+use trilith_node::vm_networks::answers::Port;
 
 use super::{LEASE, ipv6, ipv6_dns_servers};
 

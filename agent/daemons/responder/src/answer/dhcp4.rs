@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 
 use ipnet::{IpNet, Ipv4Net};
 use smoltcp::wire::{DhcpFlags, DhcpMessageType, DhcpOption, DhcpPacket, DhcpRepr};
-use trilith_core::node::vm_networks::answers::{METADATA, Port, Tenant};
+use trilith_node::vm_networks::answers::{METADATA, Port, Tenant};
 
 use super::{DNS_SERVERS, LEASE, ipv4};
 

@@ -2,7 +2,7 @@
 
 use std::net::Ipv6Addr;
 
-use trilith_core::node::vm_networks::answers::Port;
+use trilith_node::vm_networks::answers::Port;
 
 use super::{LEASE, dns, ipv6, ipv6_dns_servers, length_field};
 

@@ -5,7 +5,7 @@ mod message; // the wire format
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::IpNet;
-use trilith_core::node::vm_networks::answers::{DOMAIN, Tenant};
+use trilith_node::vm_networks::answers::{DOMAIN, Tenant};
 
 pub(crate) use message::{Code, Query, Transport, encode, is_failure};
 

@@ -9,7 +9,7 @@ use smoltcp::wire::{
     EthernetFrame, EthernetProtocol, Icmpv6Packet, IpAddress, IpProtocol, Ipv4Packet, Ipv4Repr,
     Ipv6Packet, Ipv6Repr, UdpPacket,
 };
-use trilith_core::node::vm_networks::answers::{Port, Tenant};
+use trilith_node::vm_networks::answers::{Port, Tenant};
 
 use super::{advertisement, dhcp4, dhcp6, length_field};
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use serde_json::{Value, json};
-use trilith_core::node::vm_networks::answers::{Address, Answers, Port};
-use trilith_core::types::names::VmId;
+use trilith_node::vm_networks::answers::{Address, Answers, Port};
+use trilith_types::names::VmId;
 
 /// The versions for which cloud-init looks. All have the same documents.
 const VERSIONS: [&str; 9] = [

@@ -11,7 +11,7 @@ use proptest::sample::Index;
 use proptest::test_runner::RngSeed;
 use serde_json::{Value, json};
 use smoltcp::wire::{EthernetProtocol, IpProtocol};
-use trilith_core::cluster::clock::ntp;
+use trilith_protocol::clock::ntp;
 
 use super::dns::{Decision, Transport};
 use super::metadata::Document;

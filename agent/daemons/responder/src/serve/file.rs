@@ -8,7 +8,7 @@ use nix::errno::Errno;
 use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify, InotifyEvent};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
-use trilith_core::node::vm_networks::answers::Answers;
+use trilith_node::vm_networks::answers::Answers;
 
 /// The file, which may not exist yet.
 pub(super) struct File {

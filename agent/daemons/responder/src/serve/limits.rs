@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use trilith_core::types::names::VmId;
+use trilith_types::names::VmId;
 
 use crate::data::Client;
 

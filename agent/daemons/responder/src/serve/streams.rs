@@ -14,7 +14,7 @@ use socket2::{SockRef, Socket};
 use tokio::net::TcpStream;
 use tokio::task::yield_now;
 use tokio::time::timeout;
-use trilith_core::node::vm_networks::answers::METADATA;
+use trilith_node::vm_networks::answers::METADATA;
 
 use super::datagrams::LARGEST;
 use super::forward::{self, read_message, write_message};

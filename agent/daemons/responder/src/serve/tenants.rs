@@ -9,7 +9,7 @@ use socket2::{Domain, Socket, Type};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinSet, spawn_local, yield_now};
 use tokio::time::sleep;
-use trilith_core::cluster::clock::ntp;
+use trilith_protocol::clock::ntp;
 
 use super::datagrams::{Datagrams, Ends};
 use super::limits::{Permit, Purpose};

@@ -8,7 +8,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
-use trilith_core::types::names::VmId;
+use trilith_types::names::VmId;
 
 /// The time limit of a request, including its time in the queue.
 pub(super) const LIMIT: Duration = Duration::from_mins(1);

@@ -4,7 +4,7 @@
 //! read disks, authenticates the other nodes (mutual TLS) and forwards their requests. This program can only read slots
 //! and has no network access. It ends when it is idle, and its socket unit starts it again.
 //!
-//! `GET /v1/releases` lists the releases ([`trilith_core::lifecycle::update::peers::Shared`]). `GET /v1/releases/ROOT
+//! `GET /v1/releases` lists the releases ([`trilith_lifecycle::update::peers::Shared`]). `GET /v1/releases/ROOT
 //! HASH/root` and `…/tree` return a range of them.
 
 use std::convert::Infallible;
@@ -29,10 +29,10 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
-use trilith_core::lifecycle::update::peers::{Held, RELEASES, Run, Shared};
-use trilith_core::types::names::RootHash;
 use trilith_disks::block::Devices;
 use trilith_disks::held;
+use trilith_lifecycle::update::peers::{Held, RELEASES, Run, Shared};
+use trilith_types::names::RootHash;
 
 /// The idle time after which the program ends.
 const IDLE: Duration = Duration::from_mins(1);

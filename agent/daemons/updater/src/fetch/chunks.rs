@@ -11,7 +11,7 @@ use futures_util::stream::{Stream, StreamExt as _};
 use hyper::body::Bytes;
 use tokio::fs::File;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use trilith_core::lifecycle::release::{Chunks, Part};
+use trilith_lifecycle::release::{Chunks, Part};
 
 use super::{Fetch, Old, Place};
 use crate::memory::Begun;

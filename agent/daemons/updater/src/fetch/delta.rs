@@ -9,8 +9,8 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result};
 use aws_lc_rs::digest::{Context, SHA256};
-use trilith_core::lifecycle::release::{Delta, Inside, PIECE, Part, Piece, REFERENCE, frames};
-use trilith_core::types::names::{Sha256, sha256_hex};
+use trilith_lifecycle::release::{Delta, Inside, PIECE, Part, Piece, REFERENCE, frames};
+use trilith_types::names::{Sha256, sha256_hex};
 use zstd::zstd_safe::{DCtx, get_error_name};
 
 use super::{Fetch, Old, Place, sha256};

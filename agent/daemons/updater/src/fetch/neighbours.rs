@@ -6,9 +6,9 @@ use std::fs::File;
 use std::os::unix::fs::FileExt as _;
 
 use anyhow::{Context as _, Result};
-use trilith_core::lifecycle::release::Part;
-use trilith_core::lifecycle::update::peers::{Held, Run, Step, runs};
-use trilith_core::types::names::{NodeId, RootHash};
+use trilith_lifecycle::release::Part;
+use trilith_lifecycle::update::peers::{Held, Run, Step, runs};
+use trilith_types::names::{NodeId, RootHash};
 
 use super::leaves::{BLOCK, Leaves};
 use super::{Fetch, Old, PIECE, Place, is_there};

@@ -7,10 +7,8 @@ use std::io::Write as _;
 use anyhow::bail;
 use aws_lc_rs::digest::digest;
 use tempfile::TempDir;
-use trilith_core::lifecycle::release::{
-    Base, Chunks, Delta, Download, Inside, PIECE, Piece, REFERENCE,
-};
-use trilith_core::types::names;
+use trilith_lifecycle::release::{Base, Chunks, Delta, Download, Inside, PIECE, Piece, REFERENCE};
+use trilith_types::names;
 
 use super::*;
 use crate::metadata::Target;
@@ -58,7 +56,7 @@ fn differs(old: &[u8], new: &[u8]) -> Vec<u8> {
 }
 
 fn packed(content: &[u8]) -> Vec<u8> {
-    let mut encoder = trilith_core::lifecycle::release::frames::encoder(Vec::new()).unwrap();
+    let mut encoder = trilith_lifecycle::release::frames::encoder(Vec::new()).unwrap();
     encoder.write_all(content).unwrap();
     encoder.finish().unwrap()
 }

@@ -1,7 +1,7 @@
 //! Decompresses a zstd stream, and writes the result to its place.
 
 use anyhow::Result;
-use trilith_core::lifecycle::release::WINDOW;
+use trilith_lifecycle::release::WINDOW;
 use zstd::stream::raw::{DParameter, Decoder, InBuffer, Operation as _, OutBuffer};
 
 use super::Place;

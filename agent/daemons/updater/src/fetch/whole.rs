@@ -4,7 +4,7 @@
 
 use anyhow::Result;
 use aws_lc_rs::digest::{Context, SHA256};
-use trilith_core::lifecycle::release::{Download, Part};
+use trilith_lifecycle::release::{Download, Part};
 
 use super::unpack::Unpack;
 use super::{Fetch, PIECE, Place, sha256};

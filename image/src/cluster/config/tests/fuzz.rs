@@ -7,9 +7,9 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::time::{Duration, Instant};
 
 use serde_yaml::Value;
-use trilith_core::config::cluster_file::{self, Checked, Severity};
-use trilith_core::node::explain::explain;
+use trilith_config::cluster_file::{self, Checked, Severity};
 use trilith_golden::Case;
+use trilith_node::explain::explain;
 
 use super::{cluster_files, files, render};
 

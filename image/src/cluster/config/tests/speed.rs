@@ -6,7 +6,7 @@ use std::fs;
 use std::time::Duration;
 
 use nix::time::{ClockId, clock_gettime};
-use trilith_core::config::cluster_file;
+use trilith_config::cluster_file;
 
 use super::folder;
 

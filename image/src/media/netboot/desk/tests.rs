@@ -1,5 +1,5 @@
-use trilith_core::lifecycle::netboot::proof;
-use trilith_core::types::names::MacAddr;
+use trilith_lifecycle::netboot::proof;
+use trilith_types::names::MacAddr;
 
 use super::*;
 
@@ -7,7 +7,7 @@ const HOMELAB: &str = include_str!("../../../../../tests/clusters/valid/homelab.
 
 /// Creates the list of requests for a cluster of three nodes. The bundle of the third is not sent.
 fn desk(rule: Rule, again: bool) -> Desk {
-    let config = trilith_core::config::cluster_file::load(HOMELAB).unwrap();
+    let config = trilith_config::cluster_file::load(HOMELAB).unwrap();
     let id = |number: u16| NodeId::try_from(number).unwrap();
     Desk::new(&config, &[1, 2].map(id).into(), rule, again, BTreeMap::new())
 }

@@ -3,8 +3,8 @@ use std::os::unix::fs::FileExt as _;
 
 use tough::editor::RepositoryEditor;
 use tough::editor::signed::PathExists;
-use trilith_core::config::secrets::Secret;
-use trilith_core::lifecycle::release::Download;
+use trilith_config::secrets::Secret;
+use trilith_lifecycle::release::Download;
 
 use super::*;
 use crate::cluster::KeyPair;

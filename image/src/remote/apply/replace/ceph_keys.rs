@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Result, anyhow, bail};
 use clap::Args;
-use trilith_core::cluster::apply::replacement::key_type;
+use trilith_cluster::apply::replacement::key_type;
 
 use super::{BackupKey, carry_out, report};
 use crate::cluster::replacement::{Replacement, Step};

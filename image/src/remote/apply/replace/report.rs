@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
-use trilith_core::config::cluster_file::Config;
-use trilith_core::config::secrets::needs::all_named;
-use trilith_core::node::ceph::keys::LOCKBOX;
-use trilith_core::types::names::NodeId;
-use trilith_core::types::utc;
+use trilith_config::cluster_file::Config;
+use trilith_config::secrets::needs::all_named;
+use trilith_node::ceph::keys::LOCKBOX;
+use trilith_types::names::NodeId;
+use trilith_types::utc;
 
 use super::BackupKey;
 use crate::cluster::replacement::Replacement;
@@ -120,7 +120,7 @@ fn names(config: &Config, nodes: &BTreeSet<NodeId>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use trilith_core::config::cluster_file::load;
+    use trilith_config::cluster_file::load;
 
     use super::*;
     use crate::cluster::replacement::Step;

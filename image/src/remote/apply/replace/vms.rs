@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
 use hyper::Method;
-use trilith_core::cluster::vms::api::{MoveVm, NodeList, VmView};
-use trilith_core::cluster::vms::moves::Fallback;
-use trilith_core::node::libvirt::Libvirt;
-use trilith_core::types::subject::Subject as _;
+use trilith_cluster::vms::api::{MoveVm, NodeList, VmView};
+use trilith_cluster::vms::moves::Fallback;
+use trilith_node::libvirt::Libvirt;
+use trilith_types::subject::Subject as _;
 
 use crate::exit::Exit;
 use crate::progress::Progress;

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use trilith_core::cluster::vms::image_file::{Kind, raw};
+use trilith_cluster::vms::image_file::{Kind, raw};
 
 use super::Beside;
 use super::vmdk::Descriptor;

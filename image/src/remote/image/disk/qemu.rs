@@ -7,7 +7,7 @@ use std::process::{Command, Output};
 use anyhow::{Context as _, Error, Result, bail, ensure};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use trilith_core::cluster::vms::image_file::{Format, HEAD, Kind, Tables, little};
+use trilith_cluster::vms::image_file::{Format, HEAD, Kind, Tables, little};
 
 use super::vmdk::{Descriptor, Extent};
 use super::{Beside, Disk, raw};

@@ -1,8 +1,8 @@
 //! Checks a raw disk before its upload, by the same rule as the API.
 
 use anyhow::Result;
-use trilith_core::cluster::vms::image_file::HEAD;
-use trilith_core::cluster::vms::image_file::raw::{Doubt, check, least};
+use trilith_cluster::vms::image_file::HEAD;
+use trilith_cluster::vms::image_file::raw::{Doubt, check, least};
 
 use super::Disk;
 use crate::remote::image::part::Part;

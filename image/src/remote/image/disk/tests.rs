@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use trilith_core::cluster::vms::image_file;
+use trilith_cluster::vms::image_file;
 
 use super::*;
 use crate::exec;

@@ -4,11 +4,11 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use trilith_core::cluster::rollout::command::Refusal;
-use trilith_core::cluster::rollout::node_report::NodeReport;
-use trilith_core::cluster::rollout::{RequestState, View};
-use trilith_core::types::names::{Channel, NodeId, NodeName, RootHash};
-use trilith_core::types::version::Version;
+use trilith_cluster::rollout::command::Refusal;
+use trilith_cluster::rollout::node_report::NodeReport;
+use trilith_cluster::rollout::{RequestState, View};
+use trilith_types::names::{Channel, NodeId, NodeName, RootHash};
+use trilith_types::version::Version;
 
 use crate::release::publisher::Published;
 

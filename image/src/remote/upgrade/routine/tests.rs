@@ -1,7 +1,7 @@
 use std::fmt::Write as _;
 
-use trilith_core::cluster::rollout::View;
-use trilith_core::types::names::Channel;
+use trilith_cluster::rollout::View;
+use trilith_types::names::Channel;
 
 use super::plan::{check_site, has_begun, next_version};
 use super::*;

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Result;
 use hyper::{Method, StatusCode};
 use serde_json::json;
-use trilith_core::cluster::vms::seed::change::ChangeSeed;
-use trilith_core::cluster::vms::seed::digest::{PATH, PLAIN, SeedDigests};
-use trilith_core::types::names::LabelValue;
+use trilith_cluster::vms::seed::change::ChangeSeed;
+use trilith_cluster::vms::seed::digest::{PATH, PLAIN, SeedDigests};
+use trilith_types::names::LabelValue;
 
 use super::read::Wanted;
 use crate::exit;

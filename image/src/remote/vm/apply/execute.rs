@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail, ensure};
 use hyper::Method;
 use serde_json::{Value, json};
-use trilith_core::cluster::vms::Image;
-use trilith_core::cluster::vms::api::{ChangeVm, Fault, TrashVm, ViewState, VmList, VmView};
-use trilith_core::cluster::vms::file::{OWNER, SOURCE};
-use trilith_core::cluster::vms::volume::{ResizeVolume, VolumeList, VolumeState, VolumeView};
-use trilith_core::types::vms::{Power, Spec};
+use trilith_cluster::vms::Image;
+use trilith_cluster::vms::api::{ChangeVm, Fault, TrashVm, ViewState, VmList, VmView};
+use trilith_cluster::vms::file::{OWNER, SOURCE};
+use trilith_cluster::vms::volume::{ResizeVolume, VolumeList, VolumeState, VolumeView};
+use trilith_types::vms::{Power, Spec};
 
 use super::plan::{Request, Step};
 use super::read::Wanted;

@@ -6,15 +6,15 @@ use anyhow::Result;
 use serde::Serialize;
 use serde_json::{Value, json};
 use serde_yaml::Value as Yaml;
-use trilith_core::cluster::vms::api::{ViewState, VmView};
-use trilith_core::cluster::vms::file::{
+use trilith_cluster::vms::api::{ViewState, VmView};
+use trilith_cluster::vms::file::{
     GroupEntry, ImageEntry, NetworkEntry, VmEntry, VmFile, VmOptions, VolumeEntry, schemas,
 };
-use trilith_core::cluster::vms::volume::{VolumeState, VolumeView};
-use trilith_core::types::names::{ByteSize, NetName, Period, Unit};
-use trilith_core::types::networks::{DEFAULT_TENANT, Group, Kind, Network};
-use trilith_core::types::vms::Power;
-use trilith_core::types::vms::volumes::POOL;
+use trilith_cluster::vms::volume::{VolumeState, VolumeView};
+use trilith_types::names::{ByteSize, NetName, Period, Unit};
+use trilith_types::networks::{DEFAULT_TENANT, Group, Kind, Network};
+use trilith_types::vms::Power;
+use trilith_types::vms::volumes::POOL;
 
 use super::state::State;
 

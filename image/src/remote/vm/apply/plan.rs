@@ -10,15 +10,15 @@ use std::fmt;
 
 use clap::Args;
 use serde::Serialize;
-use trilith_core::cluster::networks::api::{ChangeNetwork, GroupRules, NewNetwork};
-use trilith_core::cluster::vms::Image;
-use trilith_core::cluster::vms::api::{CreateVms, Fault};
-use trilith_core::cluster::vms::file::ImageEntry;
-use trilith_core::cluster::vms::seed::change::ChangeSeed;
-use trilith_core::cluster::vms::volume::CreateVolume;
-use trilith_core::types::names::{ImageName, LabelValue, VmName, VolumeName};
-use trilith_core::types::networks::Records;
-use trilith_core::types::vms::Spec;
+use trilith_cluster::networks::api::{ChangeNetwork, GroupRules, NewNetwork};
+use trilith_cluster::vms::Image;
+use trilith_cluster::vms::api::{CreateVms, Fault};
+use trilith_cluster::vms::file::ImageEntry;
+use trilith_cluster::vms::seed::change::ChangeSeed;
+use trilith_cluster::vms::volume::CreateVolume;
+use trilith_types::names::{ImageName, LabelValue, VmName, VolumeName};
+use trilith_types::networks::Records;
+use trilith_types::vms::Spec;
 
 use super::read::Wanted;
 use super::state::State;

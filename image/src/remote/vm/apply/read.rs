@@ -6,18 +6,18 @@ use std::path::Path;
 use anyhow::Result;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use trilith_core::cluster::vms::api::Fault;
-use trilith_core::cluster::vms::file::{
+use trilith_cluster::vms::api::Fault;
+use trilith_cluster::vms::file::{
     GroupEntry, ImageEntry, NetworkEntry, OWNER, SEED, VmOptions, VolumeEntry,
 };
-use trilith_core::cluster::vms::seed::change::ChangeSeed;
-use trilith_core::config::cluster_file::Problem;
-use trilith_core::config::cluster_file::sheet::{Part, Sheet, with_lookalikes};
-use trilith_core::types::names::{
+use trilith_cluster::vms::seed::change::ChangeSeed;
+use trilith_config::cluster_file::Problem;
+use trilith_config::cluster_file::sheet::{Part, Sheet, with_lookalikes};
+use trilith_types::names::{
     BadValue, ByteSize, ImageName, LabelValue, NetName, VmName, VolumeName, sha256_hex,
 };
-use trilith_core::types::vms::volumes::POOL;
-use trilith_core::types::vms::{Power, Spec};
+use trilith_types::vms::volumes::POOL;
+use trilith_types::vms::{Power, Spec};
 
 use super::format::{QUANTITIES, VERSION, schema};
 use super::state::label;

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
-use trilith_core::cluster::networks::api::{GroupList, NetworkList, PublicList, TenantList};
-use trilith_core::cluster::vms::Image;
-use trilith_core::cluster::vms::api::{ImageList, NodeList, VmList, VmView};
-use trilith_core::cluster::vms::volume::{VolumeList, VolumeView};
-use trilith_core::types::names::{ImageName, LabelValue, NodeName, VmName, VolumeName};
-use trilith_core::types::networks::Records;
-use trilith_core::types::vms::Spec;
+use trilith_cluster::networks::api::{GroupList, NetworkList, PublicList, TenantList};
+use trilith_cluster::vms::Image;
+use trilith_cluster::vms::api::{ImageList, NodeList, VmList, VmView};
+use trilith_cluster::vms::volume::{VolumeList, VolumeView};
+use trilith_types::names::{ImageName, LabelValue, NodeName, VmName, VolumeName};
+use trilith_types::networks::Records;
+use trilith_types::vms::Spec;
 
 use crate::remote::api::Api;
 

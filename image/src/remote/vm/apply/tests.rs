@@ -7,10 +7,10 @@ use std::fs;
 
 use fastrand::Rng;
 use serde_json::{Value, json};
-use trilith_core::cluster::vms::api::ViewState;
-use trilith_core::cluster::vms::seed::digest::{SeedDigests, keyed};
-use trilith_core::types::vms::Power;
+use trilith_cluster::vms::api::ViewState;
+use trilith_cluster::vms::seed::digest::{SeedDigests, keyed};
 use trilith_golden::{check_file, repository};
+use trilith_types::vms::Power;
 
 use super::*;
 use world::World;

@@ -11,7 +11,7 @@ use http_body_util::StreamBody;
 use hyper::StatusCode;
 use hyper::body::{Bytes, Frame};
 use serde::de::IgnoredAny;
-use trilith_core::cluster::vms::extents::{self, LONGEST};
+use trilith_protocol::volumes::extents::{self, LONGEST};
 
 use crate::progress::Progress;
 use crate::remote::api::{Api, Refusal};

@@ -1,7 +1,7 @@
 //! Corrects a plan by the first sectors of its disks. Some exports name neither the firmware nor the disk that boots.
 
-use trilith_core::cluster::vms::image_file::raw::boots_with;
-use trilith_core::types::vms::{Firmware, Spec};
+use trilith_cluster::vms::image_file::raw::boots_with;
+use trilith_types::vms::{Firmware, Spec};
 
 use super::plan::Plan;
 use super::text::word;

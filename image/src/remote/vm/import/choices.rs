@@ -4,9 +4,9 @@ use anyhow::{Result, ensure};
 use clap::builder::TypedValueParser;
 use clap::{Args, value_parser};
 use serde::de::DeserializeOwned;
-use trilith_core::types::names::{ByteSize, VmName};
-use trilith_core::types::vms::Firmware;
-use trilith_core::types::vms::hardware::{Bus, CardModel};
+use trilith_types::names::{ByteSize, VmName};
+use trilith_types::vms::Firmware;
+use trilith_types::vms::hardware::{Bus, CardModel};
 
 use super::model::{Card, STATE, Vm};
 use crate::remote::vm::{one, settings};

@@ -1,7 +1,7 @@
 //! Reads the XML of a libvirt domain, as `virsh dumpxml` prints it.
 
 use anyhow::{Context as _, Result, ensure};
-use trilith_core::types::vms::Firmware;
+use trilith_types::vms::Firmware;
 
 use super::model::{self, ADDRESS, Bus, Card, Drive, Form, Os, Vm, has_any, number, switch};
 use super::xml::{self, Node, attribute, peek, take, value};

@@ -4,8 +4,8 @@ use std::str::FromStr;
 
 use anyhow::{Context as _, Result};
 use serde::Serialize;
-use trilith_core::types::names::MacAddr;
-use trilith_core::types::vms::Firmware;
+use trilith_types::names::MacAddr;
+use trilith_types::vms::Firmware;
 use uuid::Uuid;
 
 /// Parts of the names of settings whose values can be secrets.

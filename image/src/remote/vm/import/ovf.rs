@@ -6,7 +6,7 @@ mod vendors; // the extensions for firmware, identity and boot order
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result, ensure};
-use trilith_core::types::names::MacAddr;
+use trilith_types::names::MacAddr;
 use uuid::Uuid;
 
 use super::model::{self, Bus, Card, Drive, Form, Os, Vm, is_on, switch};

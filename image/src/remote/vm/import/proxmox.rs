@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, ensure};
 use percent_encoding::percent_decode_str;
-use trilith_core::types::vms::Firmware;
+use trilith_types::vms::Firmware;
 
 use super::model::{
     self, Bus, Card, Drive, Form, Os, Vm, has_any, is_on, number, numbered, switch,

@@ -4,7 +4,7 @@ use std::fmt::Debug;
 
 use anyhow::Result;
 use serde::Serialize;
-use trilith_core::types::names::size;
+use trilith_types::names::size;
 
 use super::model::{Card, Drive, Vm};
 use super::plan::Plan;

@@ -5,13 +5,12 @@ use std::{env, fs};
 use anyhow::{Context, Result, bail, ensure};
 use clap::builder::TypedValueParser;
 use clap::{Args, value_parser};
-use trilith_core::cluster::vms::api::check::is_zone_name;
-use trilith_core::types::names::ImageName;
-use trilith_core::types::networks::functions::Sriov;
-use trilith_core::types::vms::hardware::{
-    Bus, CardModel, NEWEST_REVISION, Netboot, Os, Smbios, WINDOWS_SHUTDOWN_TIMEOUT,
+use trilith_cluster::vms::api::check::is_zone_name;
+use trilith_types::names::ImageName;
+use trilith_types::vms::hardware::{
+    Bus, CardModel, NEWEST_REVISION, Netboot, Os, Smbios, Sriov, WINDOWS_SHUTDOWN_TIMEOUT,
 };
-use trilith_core::types::vms::{Boot, Firmware, Spec};
+use trilith_types::vms::{Boot, Firmware, Spec};
 
 use super::{image, switch};
 use crate::exit;

@@ -3,9 +3,9 @@
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::Args;
 use serde::de::DeserializeOwned;
-use trilith_core::types::names::MacAddr;
-use trilith_core::types::vms::hardware::{Bus, CardModel, Unfiltered};
-use trilith_core::types::vms::{Nic, Spec, UPSTREAM};
+use trilith_types::names::MacAddr;
+use trilith_types::vms::hardware::{Bus, CardModel, Unfiltered};
+use trilith_types::vms::{Nic, Spec, UPSTREAM};
 
 use super::bandwidth;
 use super::board::unless;

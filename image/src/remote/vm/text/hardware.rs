@@ -2,9 +2,9 @@
 
 use serde::Serialize;
 use serde_json::json;
-use trilith_core::types::names::size;
-use trilith_core::types::vms::hardware::{Netboot, Os};
-use trilith_core::types::vms::{Boot, Disk, Nic, Spec};
+use trilith_types::names::size;
+use trilith_types::vms::hardware::{Netboot, Os};
+use trilith_types::vms::{Boot, Disk, Nic, Spec};
 
 use super::joined;
 

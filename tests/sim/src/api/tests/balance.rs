@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use trilith_core::cluster::records::Key;
-use trilith_core::cluster::rollout::command::Command;
-use trilith_core::cluster::vms::NodeVms;
-use trilith_core::config::cluster_file::Balance;
-use trilith_core::node::render::monitor::METRICS;
-use trilith_core::types::status::hosting::Hosting;
-use trilith_core::types::version::Version;
+use trilith_cluster::records::Key;
+use trilith_cluster::rollout::command::Command;
+use trilith_cluster::vms::NodeVms;
+use trilith_config::cluster_file::Balance;
 use trilith_host::fs::Durability;
+use trilith_node::render::monitor::METRICS;
+use trilith_types::status::hosting::Hosting;
+use trilith_types::version::Version;
 
 use super::*;
 

@@ -1,6 +1,6 @@
 //! The orders of the certificate for `api.name`.
 
-use trilith_core::cluster::certificate::Failed;
+use trilith_cluster::certificate::Failed;
 
 use super::*;
 use crate::power::acme::{LIFETIME, with};

@@ -1,6 +1,6 @@
 //! Clones of running VMs, temporary snapshots, and changes of the seed.
 
-use trilith_core::cluster::vms::snapshots::temporary::LEASE;
+use trilith_cluster::vms::snapshots::temporary::LEASE;
 
 use super::*;
 

@@ -1,6 +1,6 @@
 //! The names of VMs in the site's DNS.
 
-use trilith_core::cluster::records::Key;
+use trilith_cluster::records::Key;
 
 use super::*;
 use crate::power::dns::with;

@@ -1,6 +1,6 @@
 //! Jobs of backups that involve several nodes, records or installations.
 
-use trilith_core::cluster::backups::copies::LANES;
+use trilith_cluster::backups::copies::LANES;
 
 use super::*;
 

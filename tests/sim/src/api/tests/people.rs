@@ -1,6 +1,6 @@
 //! Invitations and codes that reach all coordinators at once.
 
-use trilith_core::cluster::access::people::codes;
+use trilith_cluster::access::people::codes;
 
 use super::*;
 

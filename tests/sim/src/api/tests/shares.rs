@@ -1,7 +1,7 @@
 //! Shares, and their gateways after a rollout.
 
-use trilith_core::cluster::rollout::command::Command;
-use trilith_core::types::version::Version;
+use trilith_cluster::rollout::command::Command;
+use trilith_types::version::Version;
 
 use super::*;
 

@@ -6,12 +6,12 @@ use std::io;
 use hyper::StatusCode;
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::{Instant, sleep, timeout};
+use trilith_config::cluster_file::NetworkName;
 use trilith_controller::relay::{Agents, SILENCE};
-use trilith_core::cluster::drain::relay::{FROM, Migration, Outcome};
-use trilith_core::config::cluster_file::NetworkName;
-use trilith_core::types::names::{NodeName, VmId};
 use trilith_host::Boxed;
 use trilith_http::HttpError;
+use trilith_protocol::drain::relay::{FROM, Migration, Outcome};
+use trilith_types::names::{NodeName, VmId};
 
 use super::{PERIOD, node, post};
 use crate::node::libvirt::{Answer, migration};

@@ -1,4 +1,4 @@
-//! `trilith-drain leave` and `trilith-drain end`, with the waits of [`trilith_core::cluster::shutdown::wait`].
+//! `trilith-drain leave` and `trilith-drain end`, with the waits of [`trilith_protocol::shutdown::wait`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,14 +7,14 @@ use std::time::Duration;
 use hyper::Request;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
-use trilith_core::cluster::shutdown::wait::Wait;
-use trilith_core::cluster::shutdown::{ADVICE, Answer, ENDING, MOVING};
-use trilith_core::node::vms::live::Action;
-use trilith_core::node::vms::orders::AGAIN;
-use trilith_core::types::names::{NodeId, VmId};
-use trilith_core::types::vms::{ORDERS, Orders, SHUTDOWN_TIMEOUT};
 use trilith_host::fs;
 use trilith_host::task::{JoinSet, within};
+use trilith_node::vms::live::Action;
+use trilith_node::vms::orders::AGAIN;
+use trilith_protocol::shutdown::wait::Wait;
+use trilith_protocol::shutdown::{ADVICE, Answer, ENDING, MOVING};
+use trilith_types::names::{NodeId, VmId};
+use trilith_types::vms::{ORDERS, Orders, SHUTDOWN_TIMEOUT};
 
 use super::{Drain, ask};
 use crate::node::libvirt::{Libvirt, Run};

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
-use trilith_core::node::vms::live::{self, Action, Edit, Hardware};
-use trilith_core::types::names::VmId;
-use trilith_core::types::vms::live::Done;
+use trilith_node::vms::live::{self, Action, Edit, Hardware};
+use trilith_types::names::VmId;
+use trilith_types::vms::live::Done;
 
 use super::emulator::{Emulator, Guest, LOOK};
 use super::{Answer, Libvirt, NOT_RUNNING, Run};

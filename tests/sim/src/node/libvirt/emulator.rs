@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, sleep_until};
-use trilith_core::config::cluster_file::NetworkName;
-use trilith_core::types::names::{NodeId, VmId};
-use trilith_core::types::vms::{Ended, volumes};
+use trilith_config::cluster_file::NetworkName;
+use trilith_types::names::{NodeId, VmId};
+use trilith_types::vms::{Ended, volumes};
 
 use super::{Answer, Domain, Libvirt, NOT_RUNNING, Run};
 use crate::ceph::{self, Client};

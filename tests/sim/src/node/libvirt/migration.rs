@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
-use trilith_core::cluster::shutdown::{ENDING, MOVING};
-use trilith_core::config::cluster_file::NetworkName;
-use trilith_core::node::vms::arrival::{KNOWN, LATE, PATIENCE, SWITCH, is_unknown, objection};
-use trilith_core::types::names::{NodeId, VmId};
-use trilith_core::types::vms::Ended;
+use trilith_config::cluster_file::NetworkName;
 use trilith_host::{fs, task};
+use trilith_node::vms::arrival::{KNOWN, LATE, PATIENCE, SWITCH, is_unknown, objection};
+use trilith_protocol::shutdown::{ENDING, MOVING};
+use trilith_types::names::{NodeId, VmId};
+use trilith_types::vms::Ended;
 
 use super::emulator::{Emulator, LOOK};
 use super::{Answer, Domain, KEEP_ALIVE, Libvirt, Run};

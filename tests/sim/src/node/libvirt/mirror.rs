@@ -1,7 +1,7 @@
 //! Copies of disks. A copy gets its content at the switch, and is ready after the next write of its guest.
 
-use trilith_core::node::vms::mirror::{Call, Job, refused};
-use trilith_core::types::vms::live::Done;
+use trilith_node::vms::mirror::{Call, Job, refused};
+use trilith_types::vms::live::Done;
 
 use super::emulator::Emulator;
 use super::{Answer, Run, Why};

@@ -1,5 +1,5 @@
 use anyhow::{Error, Result};
-use trilith_core::node::vms::live::Action;
+use trilith_node::vms::live::Action;
 
 use super::*;
 use crate::cluster::config;

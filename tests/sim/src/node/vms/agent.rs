@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
-use trilith_core::node::desired;
-use trilith_core::node::libvirt::{self as subject, Answer, Daemon, Host, Kvm};
-use trilith_core::node::services::Capacity;
-use trilith_core::node::vms::orders::{Desired, Step, Vms};
-use trilith_core::types::backoff::Backoff;
-use trilith_core::types::names::VmId;
-use trilith_core::types::status::{Details, State, SubjectStatus};
-use trilith_core::types::subject::Subject as _;
 use trilith_host::clock;
+use trilith_node::desired;
+use trilith_node::libvirt::{self as subject, Answer, Daemon, Host, Kvm};
+use trilith_node::services::Capacity;
+use trilith_node::vms::orders::{Desired, Step, Vms};
+use trilith_types::backoff::Backoff;
+use trilith_types::names::VmId;
+use trilith_types::status::{Details, State, SubjectStatus};
+use trilith_types::subject::Subject as _;
 
 use super::Subjects;
 use super::adapter::Adapter;

@@ -1,7 +1,7 @@
 use anyhow::{Error, Result, bail, ensure};
 use serde_json::{Value, json};
 use tokio::time::sleep;
-use trilith_core::types::vms::{RunState, volumes};
+use trilith_types::vms::{RunState, volumes};
 
 use super::*;
 use crate::world::simulate;

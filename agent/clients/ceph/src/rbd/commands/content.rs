@@ -4,7 +4,7 @@ use std::io::{self, ErrorKind};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use trilith_core::node::ceph::space::Writer;
+use trilith_node::ceph::space::Writer;
 
 use super::{create, extend, open, transfer};
 use crate::pool::Pool;

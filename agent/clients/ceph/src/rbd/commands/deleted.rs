@@ -5,9 +5,8 @@
 
 use std::io;
 
-use trilith_core::cluster::backups::snapshots::target;
-use trilith_core::cluster::vms::snapshots::Snapshot;
-use trilith_core::types::vms::volumes::{DELETED, SEPARATE};
+use trilith_protocol::volumes::snapshots::{Snapshot, target};
+use trilith_types::vms::volumes::{DELETED, SEPARATE};
 
 use super::{list, open, remove, rename};
 use crate::pool::Pool;

@@ -6,8 +6,8 @@
 use std::io::{self, ErrorKind};
 
 use serde_json::{Value, json};
-use trilith_core::cluster::vms::storage::GroupCommand;
-use trilith_core::types::vms::volumes;
+use trilith_protocol::volumes::groups::GroupCommand;
+use trilith_types::vms::volumes;
 
 use super::{deleted, failed, open, transfer, unless};
 use crate::pool::{Mode, ORDER, Pool};

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 
-use trilith_core::cluster::vms::storage::Command;
-use trilith_core::cluster::vms::storage::jobs::{Answers, Message, Request};
+use trilith_protocol::volumes::Command;
+use trilith_protocol::volumes::jobs::{Answers, Message, Request};
 
 use super::order::Order;
 use super::{carry_out, removes, with_progress};

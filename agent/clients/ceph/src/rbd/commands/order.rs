@@ -2,7 +2,8 @@
 
 use std::sync::{Condvar, Mutex, PoisonError};
 
-use trilith_core::cluster::vms::storage::{Command, GroupCommand};
+use trilith_protocol::volumes::Command;
+use trilith_protocol::volumes::groups::GroupCommand;
 
 /// The volumes of the commands that run now.
 #[derive(Default)]

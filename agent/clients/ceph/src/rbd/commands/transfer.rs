@@ -4,8 +4,8 @@ use std::io::{self, ErrorKind};
 use std::thread;
 
 use serde_json::Value;
-use trilith_core::cluster::vms::extents;
-use trilith_core::node::ceph::space::Writer;
+use trilith_node::ceph::space::Writer;
+use trilith_protocol::volumes::extents;
 
 use super::open;
 use crate::copy::result;

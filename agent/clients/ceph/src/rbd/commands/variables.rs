@@ -2,7 +2,7 @@
 
 use std::io;
 
-use trilith_core::cluster::vms::certificates::{EXTENT, enrolled};
+use trilith_protocol::volumes::variables::{EXTENT, enrolled};
 
 use super::{Pool, failed, open};
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use tempfile::TempDir;
-use trilith_core::lifecycle::update::systems::first;
+use trilith_lifecycle::update::systems::first;
 
 use super::*;
 use crate::esp::tests::{put, uki};

@@ -9,7 +9,7 @@ use object_store::client::{HttpRequest, HttpRequestBody};
 use reqwest::Url;
 use roxmltree::{Document, Node};
 use tokio::time::sleep;
-use trilith_core::types::utc;
+use trilith_types::utc;
 
 use super::transport::{Transport, no_list, text};
 use crate::store::may_pass;

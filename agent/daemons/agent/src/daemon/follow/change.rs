@@ -14,15 +14,16 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
-use trilith_core::cluster::apply::pending::Checks;
-use trilith_core::cluster::apply::{Configuration, Keep, Offer, TRIAL, TakenBack, survival};
-use trilith_core::config::bundle::Bundle;
-use trilith_core::config::enrollment::Enrollment;
-use trilith_core::node::network::{self, Network};
-use trilith_core::node::reach::{self, Contact, Target};
-use trilith_core::node::services::{self, Services};
-use trilith_core::types::names::NodeId;
-use trilith_core::types::problem::Problem;
+use trilith_cluster::apply::pending::Checks;
+use trilith_cluster::apply::{Configuration, survival};
+use trilith_config::bundle::Bundle;
+use trilith_config::enrollment::Enrollment;
+use trilith_node::network::{self, Network};
+use trilith_node::reach::{self, Contact, Target};
+use trilith_node::services::{self, Services};
+use trilith_protocol::configuration::{Keep, Offer, TRIAL, TakenBack};
+use trilith_types::names::NodeId;
+use trilith_types::problem::Problem;
 
 use super::pending::problem;
 use super::{Follower, InForce, Record, warn_of};
@@ -327,8 +328,8 @@ fn words(problems: &[Problem]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use trilith_core::node::services::owned::{frr, ssh};
-    use trilith_core::node::services::{Desired, DesiredUnit, UnitName};
+    use trilith_node::services::owned::{frr, ssh};
+    use trilith_node::services::{Desired, DesiredUnit, UnitName};
 
     use super::awaited;
 

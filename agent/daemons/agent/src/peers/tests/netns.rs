@@ -8,7 +8,7 @@ use tokio::net::{TcpSocket, TcpStream};
 use tokio::task::{JoinHandle, LocalSet};
 use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
-use trilith_core::node::peers::PORT;
+use trilith_node::peers::PORT;
 use trilith_tests::network::Network;
 
 use super::*;
@@ -296,7 +296,7 @@ fn clients_without_a_valid_certificate_are_refused_with_a_reason() {
 
 /// Requests the status of node 1 as an operator with this identity, and returns the answer or the error.
 async fn look(identity: &Identity) -> String {
-    read(identity, trilith_core::config::operators::PORT, "/v1/status").await
+    read(identity, trilith_config::operators::PORT, "/v1/status").await
 }
 
 /// Requests a path from a port of node 1, and returns the answer or the error. Waits until the port is open.
@@ -337,7 +337,7 @@ fn an_operator_gets_in_while_strangers_hold_connections_open() {
             let socket = TcpSocket::new_v4().unwrap();
             let host = if stranger % 10 == 0 { [127, 0, 0, 1] } else { [127, 0, 1, stranger] };
             socket.bind((host, 0).into()).unwrap();
-            let door = ([127, 0, 0, 1], trilith_core::config::operators::PORT).into();
+            let door = ([127, 0, 0, 1], trilith_config::operators::PORT).into();
             held.push(socket.connect(door).await.unwrap());
         }
         let seen = look(&operator).await;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use trilith_core::node::ceph::rebuild::{FOUND, Found, ORDER, Order, Progress, SEARCH, Search};
+use trilith_node::ceph::rebuild::{FOUND, Found, ORDER, Order, Progress, SEARCH, Search};
 
 use super::{FileError, load, store};
 use crate::error::chain;

@@ -3,7 +3,7 @@
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixListener;
-use trilith_core::types::names::{NodeId, NodeName};
+use trilith_types::names::{NodeId, NodeName};
 
 use super::*;
 

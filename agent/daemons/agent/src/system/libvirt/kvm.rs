@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use tokio::sync::{Mutex, OnceCell};
 use tokio::time::Instant;
-use trilith_core::node::libvirt::{Host, KVM, Kvm};
-use trilith_core::types::architecture::Architecture;
+use trilith_node::libvirt::{Host, KVM, Kvm};
+use trilith_types::architecture::Architecture;
 
 use crate::error::chain;
 use crate::system::exec::{self, ExecError};

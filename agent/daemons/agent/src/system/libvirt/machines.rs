@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use nix::sys::statfs::{
     AFS_SUPER_MAGIC, FsType, NFS_SUPER_MAGIC, OCFS2_SUPER_MAGIC, SMB_SUPER_MAGIC, statfs,
 };
-use trilith_core::node::vms::login::Login;
-use trilith_core::types::networks::functions;
-use trilith_core::types::status::hosting::Vm;
+use trilith_node::vms::login::Login;
+use trilith_types::networks::functions;
+use trilith_types::status::hosting::Vm;
 use virt::connect::Connect;
 use virt::domain::Domain;
 use virt::error::{Error, ErrorNumber};

@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use trilith_core::node::vms;
-use trilith_core::node::vms::cpu::{self, Cpu};
-use trilith_core::types::architecture::Architecture;
-use trilith_core::types::status::hosting::MachineVersion;
-use trilith_core::types::vms::features::{Features, VENDOR};
+use trilith_node::vms;
+use trilith_node::vms::cpu::{self, Cpu};
+use trilith_types::architecture::Architecture;
+use trilith_types::status::hosting::MachineVersion;
+use trilith_types::vms::features::{Features, VENDOR};
 use virt::connect::Connect;
 use virt::sys::VIR_CONNECT_BASELINE_CPU_EXPAND_FEATURES;
 

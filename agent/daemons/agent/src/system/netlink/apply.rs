@@ -15,10 +15,10 @@ use rtnetlink::packet_route::{AddressFamily, RouteNetlinkMessage};
 use rtnetlink::{
     AddressMessageBuilder, LinkBond, LinkBridge, LinkMessageBuilder, LinkUnspec, LinkVlan,
 };
-use trilith_core::node::network::{
+use trilith_node::network::{
     ADDRESS_PROTOCOL, BondOption, Hop, LINK_GROUP, NewLink, ROUTE_PROTOCOL, Step, stp,
 };
-use trilith_core::types::names::IfName;
+use trilith_types::names::IfName;
 
 use super::connection::Connection;
 use super::{NetlinkError, bond};

@@ -16,9 +16,9 @@ use nix::sys::socket::{LinkAddr, MsgFlags, recvfrom, sendto};
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::io::unix::AsyncFd;
 use tokio::time::{Instant, timeout_at};
-use trilith_core::node::network::Probe;
-use trilith_core::node::vm_networks::names::LOCAL;
-use trilith_core::types::names::{IfName, MacAddr};
+use trilith_node::network::Probe;
+use trilith_node::vm_networks::names::LOCAL;
+use trilith_types::names::{IfName, MacAddr};
 
 use super::events::watch;
 

@@ -1,9 +1,7 @@
 //! Converts a bond's parameters between the kernel's types and Trilith's.
 
 use rtnetlink::packet_route::link::{self, BondXmitHashPolicy, InfoBond};
-use trilith_core::node::network::{
-    Bond, BondMode, BondOption, LacpRate, ObservedBond, XmitHashPolicy,
-};
+use trilith_node::network::{Bond, BondMode, BondOption, LacpRate, ObservedBond, XmitHashPolicy};
 
 use super::observe::Names;
 

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use trilith_core::node::network::{CardSetting, SetCards};
+use trilith_node::network::{CardSetting, SetCards};
 
 use crate::reconcile::HostError;
 use crate::system::exec;

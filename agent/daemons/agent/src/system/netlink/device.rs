@@ -6,7 +6,7 @@
 use std::fs;
 use std::path::Path;
 
-use trilith_core::types::names::IfName;
+use trilith_types::names::IfName;
 
 /// The device of a link.
 #[derive(Debug, Default)]

@@ -11,7 +11,7 @@ use rtnetlink::packet_route::{AddressFamily, RouteNetlinkMessage};
 use rtnetlink::sys::protocols::NETLINK_ROUTE;
 use rtnetlink::sys::{Socket, SocketAddr};
 use tokio::io::unix::AsyncFd;
-use trilith_core::node::network::ROUTE_PROTOCOL;
+use trilith_node::network::ROUTE_PROTOCOL;
 
 use super::observe;
 

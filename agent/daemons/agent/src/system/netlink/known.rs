@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use tracing::warn;
-use trilith_core::node::network::{Desired, KnownNics, Observed, known_nics};
+use trilith_node::network::{Desired, KnownNics, Observed, known_nics};
 
 use crate::error::chain;
 use crate::system::files::{Ids, Staged};

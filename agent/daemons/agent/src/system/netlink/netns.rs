@@ -9,10 +9,10 @@ use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
 use tokio::time::timeout;
-use trilith_core::node::network::{Desired, Network as Subject, Observed, Step};
-use trilith_core::types::subject::{Plan, Subject as _};
+use trilith_node::network::{Desired, Network as Subject, Observed, Step};
 use trilith_tests::command::sh;
 use trilith_tests::network::{Neighbour, Network};
+use trilith_types::subject::{Plan, Subject as _};
 
 use super::arp::ArpError;
 use super::{Netlink, NetlinkError};
@@ -425,7 +425,7 @@ fn a_refused_request_has_the_error_text_of_the_kernel() {
     lab(async |lab| {
         let want = single("10.0.0.3/24");
         lab.converge(&want).await;
-        let step = Step::AddRoute(trilith_core::node::network::Hop {
+        let step = Step::AddRoute(trilith_node::network::Hop {
             destination: "10.9.0.0/24".parse().unwrap(),
             gateway: Some("10.8.0.1".parse().unwrap()),
             link: "eno1".to_owned().try_into().unwrap(),

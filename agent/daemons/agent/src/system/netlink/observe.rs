@@ -14,10 +14,8 @@ use rtnetlink::packet_route::route::{
     RouteAddress, RouteAttribute, RouteHeader, RouteMessage, RouteMetric, RouteType,
 };
 use rtnetlink::packet_route::{AddressFamily, RouteNetlinkMessage};
-use trilith_core::node::network::{
-    Observed, ObservedAddress, ObservedKind, ObservedLink, ObservedRoute,
-};
-use trilith_core::types::names::{IfName, MacAddr};
+use trilith_node::network::{Observed, ObservedAddress, ObservedKind, ObservedLink, ObservedRoute};
+use trilith_types::names::{IfName, MacAddr};
 
 use super::connection::Connection;
 use super::{NetlinkError, bond, device};

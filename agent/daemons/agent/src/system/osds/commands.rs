@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use tracing::info;
-use trilith_core::node::ceph::osds::Step;
-use trilith_core::node::ceph::osds::command::{Answer, Command};
-use trilith_core::node::ceph::osds::retirement::InCeph;
-use trilith_core::node::services::owned::host::HOSTNAME;
+use trilith_node::ceph::osds::Step;
+use trilith_node::ceph::osds::command::{Answer, Command};
+use trilith_node::ceph::osds::retirement::InCeph;
+use trilith_node::services::owned::host::HOSTNAME;
 
 use super::diagnosis::talk;
 use super::{Disks, FileError, text};

@@ -7,9 +7,9 @@ use std::time::Duration;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::UnixStream;
 use tokio::time::timeout;
-use trilith_core::lifecycle::disks::is_virtual;
-use trilith_core::node::diagnosis::disks::{Disk, Health, Partition, has_smart, health};
-use trilith_core::node::diagnosis::hardware::raid;
+use trilith_lifecycle::disks::is_virtual;
+use trilith_node::diagnosis::disks::{Disk, Health, Partition, has_smart, health};
+use trilith_node::diagnosis::hardware::raid;
 
 use super::{Disks, FileError, Places, Udev, files, text};
 

@@ -3,7 +3,7 @@
 use std::os::unix::fs::symlink;
 
 use tempfile::TempDir;
-use trilith_core::config::cluster_file::DiskKind;
+use trilith_config::cluster_file::DiskKind;
 
 use super::*;
 
@@ -42,7 +42,7 @@ async fn reads_the_properties_of_a_disk_from_the_kernel_and_udev() {
     put(&block.join("sdb/size"), "1\n");
     std::fs::create_dir_all(devices.join("disk/by-id")).unwrap();
     symlink("../../sda", devices.join("disk/by-id/ata-1")).unwrap();
-    let rules = vec![trilith_core::node::ceph::osds::Rule::default()];
+    let rules = vec![trilith_node::ceph::osds::Rule::default()];
     let desired = Desired { cluster: "F".into(), node: 1, rules, ..Desired::default() };
     let observed = disks.look(&desired).await.unwrap();
     let expected = Block {

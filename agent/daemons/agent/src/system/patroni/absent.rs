@@ -6,9 +6,9 @@ use std::path::Path;
 
 use nix::sys::statvfs::statvfs;
 use tokio::time::Instant;
-use trilith_core::node::patroni::{Absent, Answer, Desired, Server, copies};
-use trilith_core::node::quorum::{Others, PeerReport};
-use trilith_core::types::names::NodeId;
+use trilith_node::patroni::{Absent, Answer, Desired, Server, copies};
+use trilith_node::quorum::{Others, PeerReport};
+use trilith_types::names::NodeId;
 
 use super::Database;
 use super::accounts::{AccountError, Accounts, leading};

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use aws_lc_rs::rand::{SecureRandom as _, SystemRandom};
-use trilith_core::config::secrets::Secret;
-use trilith_core::node::patroni::{Account, Answer, Desired, Server, scram};
-use trilith_core::node::render::patroni::{PROGRAMS, RUNTIME};
+use trilith_config::secrets::Secret;
+use trilith_node::patroni::{Account, Answer, Desired, Server, scram};
+use trilith_node::render::patroni::{PROGRAMS, RUNTIME};
 
 use crate::system::exec::{self, ExecError};
 

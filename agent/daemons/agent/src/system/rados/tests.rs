@@ -1,6 +1,6 @@
 use std::os::unix::fs::PermissionsExt as _;
 
-use trilith_core::node::ceph::pools::{Desired, answer, questions};
+use trilith_node::ceph::pools::{Desired, answer, questions};
 
 use super::*;
 

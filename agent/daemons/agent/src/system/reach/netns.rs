@@ -1,7 +1,7 @@
 //! Tests echo requests on the real kernel, through a virtual switch.
 
 use tokio::task::LocalSet;
-use trilith_core::config::cluster_file::NetworkName;
+use trilith_config::cluster_file::NetworkName;
 use trilith_tests::command::sh;
 use trilith_tests::network::{Neighbour, Network};
 

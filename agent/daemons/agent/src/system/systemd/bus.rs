@@ -7,7 +7,7 @@ use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use systemd_zbus::{ManagerProxy, Mode};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
-use trilith_core::node::services::{DesiredUnit, Limits, Unit, UnitName, owned};
+use trilith_node::services::{DesiredUnit, Limits, Unit, UnitName, owned};
 use zbus::names::ErrorName;
 use zbus::proxy::CacheProperties;
 use zbus::zvariant::OwnedObjectPath;

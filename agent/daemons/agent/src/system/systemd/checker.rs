@@ -3,8 +3,8 @@
 use std::ffi::OsStr;
 use std::path::Path;
 
-use trilith_core::node::render::patroni;
-use trilith_core::node::services::Checker;
+use trilith_node::render::patroni;
+use trilith_node::services::Checker;
 
 use crate::system::exec::{self, ExecError};
 use crate::system::files::{FileError, Ids, Staged};

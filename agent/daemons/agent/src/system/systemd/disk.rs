@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use trilith_core::node::services::{
+use trilith_node::services::{
     Capacity, Desired, DesiredUnit, File, Folder, Found, Marks, OnChange, Owner, Template,
     UnitName, owned,
 };

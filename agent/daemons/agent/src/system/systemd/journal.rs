@@ -9,7 +9,7 @@ use futures_util::{StreamExt as _, stream};
 use nix::time::{ClockId, clock_gettime};
 use serde::Deserialize;
 use tokio::time::timeout;
-use trilith_core::node::services::{Unit, UnitName};
+use trilith_node::services::{Unit, UnitName};
 
 use crate::system::exec;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use trilith_core::node::services::Limits;
+use trilith_node::services::Limits;
 use zbus::zvariant::Value;
 
 use super::unit::Object;

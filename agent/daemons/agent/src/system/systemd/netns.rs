@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use trilith_core::node::services::{Checker, File, Marks};
+use trilith_node::services::{Checker, File, Marks};
 use trilith_tests::network::Network;
 
 use super::*;

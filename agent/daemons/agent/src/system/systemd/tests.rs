@@ -16,8 +16,8 @@ use tokio::time::timeout;
 use zbus::zvariant::ObjectPath;
 use zbus::{Guid, ObjectServer, connection, interface};
 
-use trilith_core::node::services::owned::ssh;
-use trilith_core::node::services::{Active, Limits, Unit};
+use trilith_node::services::owned::ssh;
+use trilith_node::services::{Active, Limits, Unit};
 use zbus::Connection;
 use zbus::object_server::SignalEmitter;
 use zbus::zvariant::{OwnedObjectPath, OwnedValue};

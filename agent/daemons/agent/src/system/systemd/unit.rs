@@ -2,7 +2,7 @@
 
 use nix::time::{ClockId, clock_gettime};
 use serde::Deserialize;
-use trilith_core::node::services::{Active, Limits, Unit, UnitName};
+use trilith_node::services::{Active, Limits, Unit, UnitName};
 use zbus::Connection;
 use zbus::zvariant::{OwnedObjectPath, OwnedValue, Type};
 

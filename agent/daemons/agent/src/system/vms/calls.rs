@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tracing::warn;
-use trilith_core::types::names::VmId;
+use trilith_types::names::VmId;
 use virt::connect::Connect;
 use virt::domain::Domain;
 use virt::error::Error;

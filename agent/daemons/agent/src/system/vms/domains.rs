@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use trilith_core::node::vms::definition;
-use trilith_core::node::vms::live::{self, Hardware};
-use trilith_core::types::names::VmId;
-use trilith_core::types::vms::{Ended, RunState, Seen};
 use trilith_libvirt::{is_stranded, job};
+use trilith_node::vms::definition;
+use trilith_node::vms::live::{self, Hardware};
+use trilith_types::names::VmId;
+use trilith_types::vms::{Ended, RunState, Seen};
 use virt::connect::Connect;
 use virt::domain::Domain;
 use virt::error::{Error, ErrorNumber};

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
-use trilith_core::node::vms::live;
-use trilith_core::types::names::VmId;
 use trilith_libvirt::guest;
+use trilith_node::vms::live;
+use trilith_types::names::VmId;
 use virt::connect::Connect;
 use virt::domain::Domain;
 use virt::error::Error;

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use nix::ifaddrs::getifaddrs;
 use nix::net::if_::if_nametoindex;
-use trilith_core::node::vms::orders::SHARED_LINK;
+use trilith_node::vms::orders::SHARED_LINK;
 
 /// Why the interface has no further name.
 #[derive(Debug, thiserror::Error)]

@@ -1,8 +1,8 @@
 //! Changes running VMs.
 
-use trilith_core::node::vms::live::{self, Action, Edit, NAMESPACE};
-use trilith_core::types::vms::live::Done;
 use trilith_libvirt::{guest, limits};
+use trilith_node::vms::live::{self, Action, Edit, NAMESPACE};
+use trilith_types::vms::live::Done;
 use virt::domain::{Domain, SchedBandwidth, SchedulerInfo};
 use virt::error::Error;
 use virt::sys::{self, VIR_DOMAIN_AFFECT_LIVE as LIVE};

@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
 use tokio::time::Instant;
-use trilith_core::node::vms::live::Action;
-use trilith_core::node::vms::mirror::{Call, refused};
-use trilith_core::types::names::VmId;
-use trilith_core::types::vms::live::{Done, Phase};
 use trilith_libvirt::block;
+use trilith_node::vms::live::Action;
+use trilith_node::vms::mirror::{Call, refused};
+use trilith_types::names::VmId;
+use trilith_types::vms::live::{Done, Phase};
 use virt::domain::Domain;
 use virt::error::Error;
 

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use tokio::time::Instant;
-use trilith_core::cluster::vms::stops::Writes;
-use trilith_core::types::names::VmId;
-use trilith_core::types::vms::Seen;
 use trilith_libvirt::block;
+use trilith_protocol::shutdown::Writes;
+use trilith_types::names::VmId;
+use trilith_types::vms::Seen;
 use virt::domain::Domain;
 
 use super::SOON;

@@ -7,9 +7,9 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::client::TlsStream;
-use trilith_core::node::zookeeper::{CLIENT_PORT, Server, answer};
-use trilith_core::types::answers::{LONGEST, TooLong};
-use trilith_core::types::names::NodeId;
+use trilith_node::zookeeper::{CLIENT_PORT, Server, answer};
+use trilith_types::answers::{LONGEST, TooLong};
+use trilith_types::names::NodeId;
 
 use crate::peers::{DialError, Dialer};
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use tempfile::TempDir;
 
 use super::*;
-use trilith_core::node::quorum::restart_lock::Seen;
+use trilith_node::quorum::restart_lock::Seen;
 
 const CLUSTER: &str = "6b1e1c5e-7c31-4c4f-9f0a-0d5a3c7d9a11";
 
@@ -27,7 +27,7 @@ fn desired(members: u16) -> Desired {
 
 /// Plans and applies until there is nothing to do, and returns all steps.
 fn settle(places: &Places, desired: &Desired, others: &Others) -> Vec<String> {
-    use trilith_core::types::subject::Subject as _;
+    use trilith_types::subject::Subject as _;
     let mut done = Vec::new();
     loop {
         let observed = Observed {

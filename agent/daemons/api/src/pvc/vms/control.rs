@@ -1,12 +1,12 @@
 //! Starts, stops and moves VMs, and promotes mirrors.
 
 use serde_json::{Value, json};
-use trilith_core::cluster::access::Role;
-use trilith_core::cluster::vms::api::VmView;
-use trilith_core::types::names::NodeName;
-use trilith_core::types::vms::Power;
+use trilith_cluster::access::Role;
+use trilith_cluster::vms::api::VmView;
 use trilith_pvc::imports::{Import, PATH};
 use trilith_pvc::labels::{self, DISABLED, LAST_NODE, METHOD};
+use trilith_types::names::NodeName;
+use trilith_types::vms::Power;
 
 use super::{find, label, last_node, path};
 use crate::failure::Failure;

@@ -1,13 +1,13 @@
 //! Creates, changes and removes VMs by their definitions in XML.
 
 use serde_json::{Value, json};
-use trilith_core::cluster::access::Role;
-use trilith_core::cluster::vms::api::{VmView, check, spec_patch};
-use trilith_core::types::names::VolumeName;
-use trilith_core::types::vms::{Boot, Power, Spec};
+use trilith_cluster::access::Role;
+use trilith_cluster::vms::api::{VmView, check, spec_patch};
 use trilith_pvc::domain::{Devices, Domain};
 use trilith_pvc::imports::PATH;
 use trilith_pvc::labels;
+use trilith_types::names::VolumeName;
+use trilith_types::vms::{Boot, Power, Spec};
 
 use super::{domain, edit, find, meta, path};
 use crate::failure::Failure;

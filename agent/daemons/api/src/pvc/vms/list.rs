@@ -1,11 +1,11 @@
 //! VMs and mirrors in PVC's JSON. The API has no counters of disks and cards, so these are 0.
 
 use serde_json::{Value, json};
-use trilith_core::types::architecture::Architecture;
-use trilith_core::types::vms::Spec;
 use trilith_pvc::domain::Domain;
 use trilith_pvc::imports::{Import, Round};
 use trilith_pvc::{labels, shown};
+use trilith_types::architecture::Architecture;
+use trilith_types::vms::Spec;
 
 use super::snapshots;
 use crate::pvc::{Answer, Ask};

@@ -1,10 +1,10 @@
 //! Tags, names and the placement of VMs.
 
 use serde_json::json;
-use trilith_core::cluster::vms::api::spec_patch;
-use trilith_core::types::names::BadValue;
-use trilith_core::types::vms::Spec;
+use trilith_cluster::vms::api::spec_patch;
 use trilith_pvc::labels::{self, AUTOSTART, METHOD, PROFILE};
+use trilith_types::names::BadValue;
+use trilith_types::vms::Spec;
 
 use super::{edit, find, path};
 use crate::failure::Failure;

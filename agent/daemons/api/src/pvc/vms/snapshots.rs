@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tokio::time::timeout;
-use trilith_core::cluster::backups::snapshots::target;
-use trilith_core::cluster::vms::format::FOURTEENTH;
-use trilith_core::cluster::vms::snapshots::{answer, question};
-use trilith_core::types::names::SnapshotName;
-use trilith_core::types::utc;
+use trilith_cluster::records::format::FOURTEENTH;
+use trilith_cluster::vms::snapshots::{answer, question};
+use trilith_protocol::volumes::snapshots::target;
 use trilith_pvc::domain::Domain;
+use trilith_types::names::SnapshotName;
+use trilith_types::utc;
 
 use super::{find, path};
 use crate::api::now;

@@ -3,9 +3,9 @@
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use trilith_core::cluster::backups::api::JobList;
-use trilith_core::cluster::backups::changes;
-use trilith_core::cluster::backups::jobs::JobView;
+use trilith_cluster::backups::api::JobList;
+use trilith_cluster::backups::changes;
+use trilith_cluster::backups::jobs::JobView;
 
 use crate::api::{Shared, now};
 use crate::call::Call;

@@ -1,13 +1,13 @@
 //! Restores of VMs, disks and records.
 
 use axum::Json;
-use trilith_core::cluster::backups::api::{MissingVm, RestoreBackup, RestoredState};
-use trilith_core::cluster::backups::changes::request::Requested;
-use trilith_core::cluster::backups::changes::restore::{has_object, is_empty, is_restoring, state};
-use trilith_core::cluster::backups::jobs::{JobView, Work};
-use trilith_core::cluster::backups::orders::Order;
-use trilith_core::cluster::backups::{STATE, State};
-use trilith_core::cluster::vms::api::Fault;
+use trilith_cluster::backups::api::{MissingVm, RestoreBackup, RestoredState};
+use trilith_cluster::backups::changes::request::Requested;
+use trilith_cluster::backups::changes::restore::{has_object, is_empty, is_restoring, state};
+use trilith_cluster::backups::jobs::{JobView, Work};
+use trilith_cluster::backups::orders::Order;
+use trilith_cluster::backups::{STATE, State};
+use trilith_cluster::vms::api::Fault;
 
 use super::{Created, parse, readable, store};
 use crate::api::now;

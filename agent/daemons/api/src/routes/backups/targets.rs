@@ -4,7 +4,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use serde::Serialize;
-use trilith_core::cluster::backups::owner::is_foreign;
+use trilith_cluster::backups::owner::is_foreign;
 use utoipa::ToSchema;
 
 use super::writable;

@@ -8,11 +8,10 @@ use axum::body::Body;
 use futures_util::StreamExt as _;
 use serde_json::Value;
 use tokio::time::timeout;
-use trilith_core::cluster::vms::api::check::SECTOR;
-use trilith_core::cluster::vms::storage::Command;
-use trilith_core::types::vms::volumes;
+use trilith_protocol::volumes::{Command, SECTOR};
 use trilith_pvc::imports::changes::{self, present};
 use trilith_pvc::imports::{Import, Progress, Round};
+use trilith_types::vms::volumes;
 
 use crate::call::Call;
 use crate::failure::Failure;

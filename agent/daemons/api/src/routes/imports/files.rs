@@ -6,12 +6,12 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use trilith_core::cluster::vms::storage::{self, Command};
-use trilith_core::cluster::vms::{certificates, extents};
-use trilith_core::types::vms::{Firmware, Spec, volumes};
+use trilith_cluster::vms::{certificates, storage};
 use trilith_host::fs;
+use trilith_protocol::volumes::{Command, extents};
 use trilith_pvc::imports::firmware::{self, ImportFirmware, TPM_VOLUME};
 use trilith_pvc::imports::{Import, Progress, Round, changes};
+use trilith_types::vms::{Firmware, Spec, volumes};
 
 use super::disks::{Place, run};
 use crate::call::Call;

@@ -1,8 +1,8 @@
 //! `/v1/networks/NAME/acl`: the rules at the border of a managed network.
 
 use axum::Json;
-use trilith_core::cluster::networks::api::{NetworkView, NewAclRule};
-use trilith_core::types::names::NetName;
+use trilith_cluster::networks::api::{NetworkView, NewAclRule};
+use trilith_types::names::NetName;
 
 use super::nets::edit;
 use crate::call::Call;

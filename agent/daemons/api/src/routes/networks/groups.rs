@@ -3,8 +3,8 @@
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use trilith_core::cluster::networks::api::{GroupList, GroupRules};
-use trilith_core::types::networks::{Group, Records};
+use trilith_cluster::networks::api::{GroupList, GroupRules};
+use trilith_types::networks::{Group, Records};
 
 use super::{change, parse};
 use crate::api::Shared;

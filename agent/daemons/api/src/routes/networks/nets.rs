@@ -4,10 +4,10 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use serde_json::{Value, json};
-use trilith_core::cluster::networks::api::{ChangeNetwork, NetworkList, NetworkView, NewNetwork};
-use trilith_core::cluster::records::Refusal;
-use trilith_core::types::names::NetName;
-use trilith_core::types::networks::{Network, Records, Site};
+use trilith_cluster::networks::api::{ChangeNetwork, NetworkList, NetworkView, NewNetwork};
+use trilith_cluster::records::Refusal;
+use trilith_types::names::NetName;
+use trilith_types::networks::{Network, Records, Site};
 
 use super::{change, parse};
 use crate::api::Shared;

@@ -3,10 +3,10 @@
 use axum::Json;
 use axum::extract::State;
 use serde::Deserialize;
-use trilith_core::cluster::networks::api::{PortList, PortView, Way};
-use trilith_core::cluster::networks::explain::{World, explain};
-use trilith_core::types::networks::catalog::Member;
-use trilith_core::types::networks::rules::Protocol;
+use trilith_cluster::networks::api::{PortList, PortView, Way};
+use trilith_cluster::networks::explain::{World, explain};
+use trilith_types::networks::catalog::Member;
+use trilith_types::networks::rules::Protocol;
 
 use super::catalog;
 use crate::api::Shared;

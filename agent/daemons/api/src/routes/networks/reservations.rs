@@ -3,8 +3,8 @@
 use std::net::IpAddr;
 
 use axum::Json;
-use trilith_core::cluster::networks::api::NetworkView;
-use trilith_core::types::networks::Reservation;
+use trilith_cluster::networks::api::NetworkView;
+use trilith_types::networks::Reservation;
 
 use super::nets::edit;
 use crate::call::Call;

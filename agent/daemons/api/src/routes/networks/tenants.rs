@@ -3,7 +3,7 @@
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use trilith_core::cluster::networks::api::TenantList;
+use trilith_cluster::networks::api::TenantList;
 
 use super::{change, parse};
 use crate::api::Shared;

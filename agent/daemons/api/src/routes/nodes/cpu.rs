@@ -1,9 +1,9 @@
 //! Lowers the CPU features of VMs to those of a node.
 
 use axum::Json;
-use trilith_core::cluster::vms::api::{NodeView, Problem};
-use trilith_core::cluster::vms::cpus::{self, AcceptCpu};
-use trilith_core::types::vms::features::Features;
+use trilith_cluster::vms::api::{NodeView, Problem};
+use trilith_cluster::vms::cpus::{self, AcceptCpu};
+use trilith_types::vms::features::Features;
 
 use super::view;
 use crate::call::Call;

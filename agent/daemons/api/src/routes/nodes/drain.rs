@@ -2,10 +2,10 @@
 
 use axum::Json;
 use axum::response::Response;
-use trilith_core::cluster::vms::api::{DrainNode, NodeView, Problem, VmList};
-use trilith_core::cluster::vms::changes::drain::{begin, end};
-use trilith_core::cluster::vms::tasks::Goal;
-use trilith_core::types::names::NodeId;
+use trilith_cluster::vms::api::{DrainNode, NodeView, Problem, VmList};
+use trilith_cluster::vms::changes::drain::{begin, end};
+use trilith_cluster::vms::tasks::Goal;
+use trilith_types::names::NodeId;
 
 use super::view;
 use crate::api::Api;

@@ -5,15 +5,15 @@ use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use axum::{Extension, Json};
 use tracing::warn;
-use trilith_core::cluster::access::people::api::{
+use trilith_cluster::access::people::api::{
     AcceptInvitation, ChangePassword, OpenInvitation, SignInRequest, SignedIn, UserInvitation,
 };
-use trilith_core::cluster::access::people::{self, Credentials, User, codes};
-use trilith_core::cluster::access::sign_ins::{Holder, SignIn};
-use trilith_core::cluster::vms::api::{Fault, Problem};
-use trilith_core::config::secrets::Secret;
-use trilith_core::config::secrets::sealing::Sealer;
-use trilith_core::types::names::hex;
+use trilith_cluster::access::people::{self, Credentials, User, codes};
+use trilith_cluster::access::sign_ins::{Holder, SignIn};
+use trilith_cluster::vms::api::{Fault, Problem};
+use trilith_config::secrets::Secret;
+use trilith_config::secrets::sealing::Sealer;
+use trilith_types::names::hex;
 
 use crate::access::refuse;
 use crate::api::{Api, Shared, now, random};

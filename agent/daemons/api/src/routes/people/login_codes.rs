@@ -3,8 +3,8 @@
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
-use trilith_core::cluster::access::login_codes::{AskLogin, ConfirmLogin, LoginCode};
-use trilith_core::cluster::access::people::api::{SignInView, SignedIn};
+use trilith_cluster::access::login_codes::{AskLogin, ConfirmLogin, LoginCode};
+use trilith_cluster::access::people::api::{SignInView, SignedIn};
 
 use crate::access::{Outcome, refuse};
 use crate::api::{now, random};

@@ -4,9 +4,9 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
-use trilith_core::cluster::access::endings::DependentList;
-use trilith_core::cluster::access::people::api::SignInList;
-use trilith_core::cluster::records::Key;
+use trilith_cluster::access::endings::DependentList;
+use trilith_cluster::access::people::api::SignInList;
+use trilith_cluster::records::Key;
 
 use crate::api::{Shared, now};
 use crate::call::Call;

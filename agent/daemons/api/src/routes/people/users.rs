@@ -5,12 +5,10 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
 use serde_json::Value;
-use trilith_core::cluster::access::endings::DependentList;
-use trilith_core::cluster::access::people::api::{
-    ChangeUser, InviteUser, ResetUser, UserList, UserView,
-};
-use trilith_core::cluster::access::people::{self, Invitation, User};
-use trilith_core::config::secrets::Secret;
+use trilith_cluster::access::endings::DependentList;
+use trilith_cluster::access::people::api::{ChangeUser, InviteUser, ResetUser, UserList, UserView};
+use trilith_cluster::access::people::{self, Invitation, User};
+use trilith_config::secrets::Secret;
 
 use super::credentials::sealer;
 use crate::access::Outcome;

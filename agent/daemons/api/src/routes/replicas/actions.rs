@@ -1,10 +1,10 @@
 //! Rounds, moves, promotions and drills. Each only changes the record, whose state shows the progress.
 
-use trilith_core::cluster::replicas::api::{
+use trilith_cluster::replicas::api::{
     DemoteReplica, DrillReplica, MoveReplica, PromoteReplica, ReplicaView, SyncReplica,
 };
-use trilith_core::cluster::replicas::changes::{actions, named};
-use trilith_core::cluster::replicas::{Move, Stage};
+use trilith_cluster::replicas::changes::{actions, named};
+use trilith_cluster::replicas::{Move, Stage};
 
 use super::{Viewed, change};
 use crate::api::now;

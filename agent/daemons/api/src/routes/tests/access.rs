@@ -2,13 +2,13 @@ use std::collections::BTreeSet;
 
 use axum::http::header::{AUTHORIZATION, CONNECTION, WWW_AUTHENTICATE};
 use axum::http::request::Builder;
-use trilith_core::cluster::access::Role;
-use trilith_core::cluster::access::operators::RevokedOperator;
-use trilith_core::cluster::access::people::{Invitation, User};
-use trilith_core::cluster::access::routes::{ROUTES, least};
-use trilith_core::cluster::access::sign_ins::{Holder, SignIn};
-use trilith_core::cluster::access::tokens::{CreateToken, Token};
-use trilith_core::types::names::TokenName;
+use trilith_cluster::access::Role;
+use trilith_cluster::access::operators::RevokedOperator;
+use trilith_cluster::access::people::{Invitation, User};
+use trilith_cluster::access::routes::{ROUTES, least};
+use trilith_cluster::access::sign_ins::{Holder, SignIn};
+use trilith_cluster::access::tokens::{CreateToken, Token};
+use trilith_types::names::TokenName;
 
 use super::*;
 use crate::api::{now, random};

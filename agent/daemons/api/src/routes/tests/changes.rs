@@ -1,6 +1,6 @@
-use trilith_core::cluster::keeper::Status;
-use trilith_core::cluster::vms::snapshots::{self, Action, begun};
-use trilith_core::cluster::vms::tasks::{Goal, Task};
+use trilith_cluster::vms::snapshots::{self, Action, begun};
+use trilith_cluster::vms::tasks::{Goal, Task};
+use trilith_protocol::keeper::Status;
 
 use super::*;
 
@@ -136,7 +136,7 @@ async fn a_silent_node_gets_no_vm_although_its_session_lasts() {
 async fn a_vm_shows_the_progress_of_its_rollback() {
     let mut records = records();
     let vm = records.vm_named("web01").unwrap().value.clone();
-    let snapshot = snapshots::Snapshot::new(&vm, "monday".to_owned().try_into().unwrap(), 7);
+    let snapshot = vm.new_snapshot("monday".to_owned().try_into().unwrap(), 7);
     records.snapshot.set(&Key::of(&vm), &begun(&vm, Action::Rollback, snapshot), 3, 16);
     records.snapshot.rollbacks.insert(vm.id, 40);
     let (_, _, vm) = call(records, "GET /v1/vms/web01", ANY, &Value::Null).await;

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use trilith_core::cluster::records::Transaction;
-use trilith_core::cluster::shares::changes::gateway;
-use trilith_core::cluster::shares::secret;
-use trilith_core::cluster::vms::format::NEWEST;
-use trilith_core::cluster::vms::seed::change::Files;
-use trilith_core::cluster::vms::volume::Volume;
-use trilith_core::config::secrets::sealing::Sealer;
-use trilith_core::types::names::VmId;
-use trilith_core::types::vms::Spec;
+use trilith_cluster::records::Transaction;
+use trilith_cluster::records::format::NEWEST;
+use trilith_cluster::shares::changes::gateway;
+use trilith_cluster::shares::secret;
+use trilith_cluster::vms::seed::change::Files;
+use trilith_cluster::vms::volume::Volume;
+use trilith_config::secrets::sealing::Sealer;
+use trilith_types::names::VmId;
+use trilith_types::vms::Spec;
 
 use super::changes::{ANY, call_to};
 use super::*;
@@ -141,8 +141,8 @@ async fn site() -> Shared {
     }
     let mut settings = api(1, super::records()).settings.clone();
     let file = include_str!("../../../../../../tests/networks/cluster.yaml");
-    let config = trilith_core::config::cluster_file::load(file).unwrap();
-    settings.site = trilith_core::types::networks::Site::of(&config);
+    let config = trilith_config::cluster_file::load(file).unwrap();
+    settings.site = trilith_types::networks::Site::of(&config);
     settings.sealer = Some(Sealer::new("key".to_owned().into()));
     let api = Api::new(settings, None, Handle::in_memory(records));
     let rule = json!({"name": "all", "action": "drop", "direction": "in", "protocol": "any"});

@@ -2,9 +2,9 @@ use std::time::Duration;
 
 use axum::http::request::Builder;
 use tokio::time::{Instant, advance, timeout};
-use trilith_core::cluster::access::people::codes;
-use trilith_core::cluster::vms::format::THIRTEENTH;
-use trilith_core::config::secrets::sealing::Sealer;
+use trilith_cluster::access::people::codes;
+use trilith_cluster::records::format::THIRTEENTH;
+use trilith_config::secrets::sealing::Sealer;
 
 use super::access::bearer;
 use super::web::{cookie, layered};

@@ -1,7 +1,7 @@
 use std::time::Duration;
 
-use trilith_core::cluster::vms::format::{FOURTEENTH, THIRTEENTH};
-use trilith_core::config::secrets::sealing::Sealer;
+use trilith_cluster::records::format::{FOURTEENTH, THIRTEENTH};
+use trilith_config::secrets::sealing::Sealer;
 
 use super::*;
 

@@ -1,6 +1,6 @@
-use trilith_core::cluster::backups::jobs::{Job, Work};
-use trilith_core::cluster::vms::tasks::view::TaskView;
-use trilith_core::cluster::vms::tasks::{Goal, Task, TaskState};
+use trilith_cluster::backups::jobs::{Job, Work};
+use trilith_cluster::vms::tasks::view::TaskView;
+use trilith_cluster::vms::tasks::{Goal, Task, TaskState};
 
 use super::*;
 use crate::routes::events::objects;

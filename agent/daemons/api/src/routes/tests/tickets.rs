@@ -1,8 +1,8 @@
-use trilith_core::cluster::access::routes::least;
-use trilith_core::cluster::access::tickets::PATHS;
-use trilith_core::cluster::vms::Start;
-use trilith_core::types::names::VmId;
-use trilith_core::types::vms::{Power, RunState, Seen};
+use trilith_cluster::access::routes::least;
+use trilith_cluster::access::tickets::PATHS;
+use trilith_cluster::vms::Start;
+use trilith_types::names::VmId;
+use trilith_types::vms::{Power, RunState, Seen};
 
 use super::access::{bearer, operations};
 use super::*;

@@ -1,4 +1,4 @@
-use trilith_core::cluster::vms::volume::{Volume, attached};
+use trilith_cluster::vms::volume::{Volume, attached};
 
 use super::changes::{ANY, call};
 use super::*;

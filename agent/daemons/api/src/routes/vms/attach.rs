@@ -1,9 +1,9 @@
 //! Attaches volumes to VMs, and detaches them.
 
 use axum::response::Response;
-use trilith_core::cluster::vms::api::{Problem, VmView};
-use trilith_core::cluster::vms::changes::attach::{attached, detached};
-use trilith_core::cluster::vms::tasks::Goal;
+use trilith_cluster::vms::api::{Problem, VmView};
+use trilith_cluster::vms::changes::attach::{attached, detached};
+use trilith_cluster::vms::tasks::Goal;
 
 use super::{edit, update};
 use crate::call::Call;

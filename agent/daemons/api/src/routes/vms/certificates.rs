@@ -1,9 +1,9 @@
 //! The certificates for Secure Boot.
 
 use axum::response::Response;
-use trilith_core::cluster::vms::api::{Problem, VmView};
-use trilith_core::cluster::vms::certificates::requested;
-use trilith_core::cluster::vms::tasks::Goal;
+use trilith_cluster::vms::api::{Problem, VmView};
+use trilith_cluster::vms::certificates::requested;
+use trilith_cluster::vms::tasks::Goal;
 
 use super::{edit, update};
 use crate::call::Call;

@@ -2,15 +2,15 @@
 
 use axum::response::Response;
 use serde_json::json;
-use trilith_core::cluster::access::routes::least;
-use trilith_core::cluster::records::Refusal;
-use trilith_core::cluster::vms::api::{ChangeVm, Problem, RestartVm, VmView};
-use trilith_core::cluster::vms::changes::edit::{
+use trilith_cluster::access::routes::least;
+use trilith_cluster::records::Refusal;
+use trilith_cluster::vms::api::{ChangeVm, Problem, RestartVm, VmView};
+use trilith_cluster::vms::changes::edit::{
     changed, check_request, check_switch, check_timeout, restarted, verbs,
 };
-use trilith_core::cluster::vms::tasks::Goal;
-use trilith_core::cluster::vms::{Vm, Volumes};
-use trilith_core::types::vms::Spec;
+use trilith_cluster::vms::tasks::Goal;
+use trilith_cluster::vms::{Vm, Volumes};
+use trilith_types::vms::Spec;
 
 use super::{edit, update};
 use crate::backups::groups::known;

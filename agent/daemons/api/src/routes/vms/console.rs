@@ -10,12 +10,12 @@ use axum::{Extension, Json};
 use hyper_util::rt::TokioIo;
 use tokio::io::copy_bidirectional;
 use tracing::info;
-use trilith_core::cluster::access::tickets::{LIFETIME, TicketView};
-use trilith_core::cluster::vms::api::{CONSOLE, Problem, SCREEN, ViewState};
-use trilith_core::types::names::VmId;
-use trilith_core::types::vms;
+use trilith_cluster::access::tickets::{LIFETIME, TicketView};
+use trilith_cluster::vms::api::{CONSOLE, Problem, SCREEN, ViewState};
 use trilith_host::net::connect_unix;
 use trilith_host::task::spawn;
+use trilith_types::names::VmId;
+use trilith_types::vms;
 
 use crate::access::refused;
 use crate::api::{Api, Shared, random};

@@ -1,9 +1,9 @@
 //! Resets, suspends and resumes running VMs.
 
 use axum::response::Response;
-use trilith_core::cluster::vms::api::VmView;
-use trilith_core::cluster::vms::changes::control::{Signal, signalled};
-use trilith_core::cluster::vms::tasks::Goal;
+use trilith_cluster::vms::api::VmView;
+use trilith_cluster::vms::changes::control::{Signal, signalled};
+use trilith_cluster::vms::tasks::Goal;
 
 use super::update;
 use crate::call::Call;

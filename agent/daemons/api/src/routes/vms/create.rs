@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use axum::response::Response;
 use tokio::time::Instant;
-use trilith_core::cluster::vms::api::{CreateVms, Problem, VmList, check};
-use trilith_core::cluster::vms::changes::create as rules;
-use trilith_core::cluster::vms::changes::snapshot::check_clean;
-use trilith_core::cluster::vms::snapshots::Snapshot;
-use trilith_core::cluster::vms::tasks::Goal;
-use trilith_core::types::names::VmId;
+use trilith_cluster::vms::api::{CreateVms, Problem, VmList, check};
+use trilith_cluster::vms::changes::create as rules;
+use trilith_cluster::vms::changes::snapshot::check_clean;
+use trilith_cluster::vms::tasks::Goal;
 use trilith_host::task::spawn;
+use trilith_protocol::volumes::snapshots::Snapshot;
+use trilith_types::names::VmId;
 
 use super::{edit, snapshots};
 use crate::api::now;

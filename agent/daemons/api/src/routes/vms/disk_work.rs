@@ -1,15 +1,13 @@
 //! Moves a disk to another pool, or takes it from its VM.
 
 use axum::response::Response;
-use trilith_core::cluster::vms::Vm;
-use trilith_core::cluster::vms::api::{Fault, Problem, TrashVm, VmView};
-use trilith_core::cluster::vms::changes::disks::{
-    DetachDisk, DiskRequest, Fate, MoveDisk, requested,
-};
-use trilith_core::cluster::vms::disks::Work;
-use trilith_core::cluster::vms::storage::Command;
-use trilith_core::cluster::vms::tasks::Goal;
-use trilith_core::types::names::VolumeId;
+use trilith_cluster::vms::Vm;
+use trilith_cluster::vms::api::{Fault, Problem, TrashVm, VmView};
+use trilith_cluster::vms::changes::disks::{DetachDisk, DiskRequest, Fate, MoveDisk, requested};
+use trilith_cluster::vms::disks::Work;
+use trilith_cluster::vms::tasks::Goal;
+use trilith_protocol::volumes::Command;
+use trilith_types::names::VolumeId;
 
 use super::edit::settled;
 use crate::api::now;

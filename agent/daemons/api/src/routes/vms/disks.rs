@@ -5,10 +5,10 @@ use axum::extract::State;
 use axum::http::request::Parts;
 use axum::response::Response;
 use serde::Deserialize;
-use trilith_core::cluster::vms::api::Problem;
-use trilith_core::cluster::vms::changes::edit::resting;
-use trilith_core::cluster::vms::changes::snapshot::check_clean;
-use trilith_core::types::names::SnapshotName;
+use trilith_cluster::vms::api::Problem;
+use trilith_cluster::vms::changes::edit::resting;
+use trilith_cluster::vms::changes::snapshot::check_clean;
+use trilith_types::names::SnapshotName;
 
 use super::{edit, snapshots};
 use crate::api::{Shared, now};

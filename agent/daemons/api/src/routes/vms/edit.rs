@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use trilith_core::cluster::records::Refusal;
-use trilith_core::cluster::vms::api::check::is_zone_name;
-use trilith_core::cluster::vms::api::{Fault, ViewState};
-use trilith_core::types::vms::Spec;
+use trilith_cluster::records::Refusal;
+use trilith_cluster::vms::api::check::is_zone_name;
+use trilith_cluster::vms::api::{Fault, ViewState};
+use trilith_types::vms::Spec;
 
 use crate::api::Api;
 use crate::records::State;

@@ -12,8 +12,8 @@ use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse as _, Response};
 use serde::Deserialize;
-use trilith_core::cluster::vms::api::{Problem, ViewState, VmPage, VmView, has_labels};
-use trilith_core::types::names::{LabelKey, LabelValue, NodeName};
+use trilith_cluster::vms::api::{Problem, ViewState, VmPage, VmView, has_labels};
+use trilith_types::names::{LabelKey, LabelValue, NodeName};
 use utoipa::IntoParams;
 
 use super::answer;

@@ -3,12 +3,12 @@
 use axum::Json;
 use axum::extract::State;
 use axum::response::Response;
-use trilith_core::cluster::vms::api::{Fault, MoveVm, Problem, VmList, VmView};
-use trilith_core::cluster::vms::changes::moves::{balanced, moved};
-use trilith_core::cluster::vms::placement::balance::automatic::{self, Balancing};
-use trilith_core::cluster::vms::tasks::Goal;
-use trilith_core::types::names::{NodeId, NodeName};
+use trilith_cluster::vms::api::{Fault, MoveVm, Problem, VmList, VmView};
+use trilith_cluster::vms::changes::moves::{balanced, moved};
+use trilith_cluster::vms::placement::balance::automatic::{self, Balancing};
+use trilith_cluster::vms::tasks::Goal;
 use trilith_host::task;
+use trilith_types::names::{NodeId, NodeName};
 
 use super::update;
 use crate::api::{Api, Shared, now};

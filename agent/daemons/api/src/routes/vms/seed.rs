@@ -4,12 +4,12 @@ use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use serde_json::{Value, json};
-use trilith_core::cluster::records::Refusal;
-use trilith_core::cluster::vms::api::{Problem, VmView};
-use trilith_core::cluster::vms::changes::Draft;
-use trilith_core::cluster::vms::seed::change::ChangeSeed;
-use trilith_core::cluster::vms::seed::digest::{SeedDigests, keyed};
-use trilith_core::cluster::vms::tasks::Goal;
+use trilith_cluster::records::Refusal;
+use trilith_cluster::vms::api::{Problem, VmView};
+use trilith_cluster::vms::changes::Draft;
+use trilith_cluster::vms::seed::change::ChangeSeed;
+use trilith_cluster::vms::seed::digest::{SeedDigests, keyed};
+use trilith_cluster::vms::tasks::Goal;
 
 use crate::call::Call;
 use crate::failure::Failure;

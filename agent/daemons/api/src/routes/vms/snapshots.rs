@@ -7,19 +7,20 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse as _, Response};
-use trilith_core::cluster::vms::Vm;
-use trilith_core::cluster::vms::api::{Problem, VmView};
-use trilith_core::cluster::vms::changes::snapshot::{
+use trilith_cluster::records::format::FOURTEENTH;
+use trilith_cluster::vms::Vm;
+use trilith_cluster::vms::api::{Problem, VmView};
+use trilith_cluster::vms::changes::snapshot::{
     check_clean, check_name, check_unused, freeze_of, is_cleaning, requested,
 };
-use trilith_core::cluster::vms::format::FOURTEENTH;
-use trilith_core::cluster::vms::snapshots::attached::{
+use trilith_cluster::vms::snapshots::attached::{
     RollBackVm, check_answers, questions, rolled_back,
 };
-use trilith_core::cluster::vms::snapshots::temporary::{LEASE, kept};
-use trilith_core::cluster::vms::snapshots::{Action, NewSnapshot, Snapshot, SnapshotList};
-use trilith_core::cluster::vms::tasks::{Goal, TaskState};
-use trilith_core::types::names::SnapshotName;
+use trilith_cluster::vms::snapshots::temporary::{LEASE, kept};
+use trilith_cluster::vms::snapshots::{Action, NewSnapshot, SnapshotList};
+use trilith_cluster::vms::tasks::{Goal, TaskState};
+use trilith_protocol::volumes::snapshots::Snapshot;
+use trilith_types::names::SnapshotName;
 
 use super::edit::settled;
 use crate::api::{Api, Shared, now};
@@ -196,11 +197,11 @@ async fn begin(
         let found = known(&vm.value).await?.into_iter().find(|known| known.name == *wanted);
         let exists = found.is_some();
         let snapshot = found.unwrap_or_else(|| {
-            let new = Snapshot::new(&vm.value, wanted.clone(), now());
+            let new = vm.value.new_snapshot(wanted.clone(), now());
             // A temporary one is for a copy of the disks. An older node would roll volumes back without a question.
             let is_whole = operation == Wanted::Take { temporary: false }
                 && call.api.cluster(&records).require(FOURTEENTH).is_ok();
-            if is_whole { new.with_volumes_of(&vm.value) } else { new }
+            if is_whole { new.with_volumes(vm.value.staying_volumes()) } else { new }
         });
         if let Some(earlier) = call.earlier(&records, &text)? {
             return Ok(Some((earlier, snapshot)));

@@ -3,9 +3,9 @@
 use axum::Json;
 use axum::extract::State;
 use axum::response::Response;
-use trilith_core::cluster::vms::api::{RestoreVm, TrashVm, VmList, VmView};
-use trilith_core::cluster::vms::changes::trash::{deleted, purged, restored};
-use trilith_core::cluster::vms::tasks::Goal;
+use trilith_cluster::vms::api::{RestoreVm, TrashVm, VmList, VmView};
+use trilith_cluster::vms::changes::trash::{deleted, purged, restored};
+use trilith_cluster::vms::tasks::Goal;
 
 use super::update;
 use crate::api::{Shared, now};

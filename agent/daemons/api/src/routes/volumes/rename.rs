@@ -2,9 +2,9 @@
 
 use axum::Json;
 use serde::Deserialize;
-use trilith_core::cluster::vms::changes::volumes;
-use trilith_core::cluster::vms::volume::{Volume, VolumeView};
-use trilith_core::types::names::VolumeName;
+use trilith_cluster::vms::changes::volumes;
+use trilith_cluster::vms::volume::{Volume, VolumeView};
+use trilith_types::names::VolumeName;
 use utoipa::ToSchema;
 
 use crate::call::Call;

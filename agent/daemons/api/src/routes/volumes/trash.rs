@@ -1,10 +1,10 @@
 //! Deletes and restores volumes. The controller removes them.
 
 use axum::Json;
-use trilith_core::cluster::vms::PURGED;
-use trilith_core::cluster::vms::api::TrashVm;
-use trilith_core::cluster::vms::changes::volumes;
-use trilith_core::cluster::vms::volume::{Volume, VolumeView};
+use trilith_cluster::vms::PURGED;
+use trilith_cluster::vms::api::TrashVm;
+use trilith_cluster::vms::changes::volumes;
+use trilith_cluster::vms::volume::{Volume, VolumeView};
 
 use crate::api::now;
 use crate::call::Call;

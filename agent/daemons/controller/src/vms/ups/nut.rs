@@ -1,4 +1,4 @@
-//! The connection to a NUT server, or to the driver on this node ([`trilith_core::cluster::shutdown::nut`]).
+//! The connection to a NUT server, or to the driver on this node ([`trilith_cluster::shutdown::nut`]).
 
 use std::io;
 use std::time::Duration;
@@ -6,9 +6,9 @@ use std::time::Duration;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader, Take};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
-use trilith_core::cluster::shutdown::nut::{Dump, password, refusal};
-use trilith_core::node::render::rollout::settings::{UpsEntry, UpsSource};
+use trilith_cluster::shutdown::nut::{Dump, password, refusal};
 use trilith_host::net::{self, Stream};
+use trilith_node::render::rollout::settings::{UpsEntry, UpsSource};
 
 use crate::tls::Endpoints;
 

@@ -1,9 +1,9 @@
 //! Finds the changes that weaken the protection of an object. A key that is missing in a file is enough for each of them.
 
-use trilith_core::types::networks::Group;
-use trilith_core::types::networks::acl::{AclRule, Action};
-use trilith_core::types::networks::rules::{Protocol, Rule};
-use trilith_core::types::vms::Spec;
+use trilith_types::networks::Group;
+use trilith_types::networks::acl::{AclRule, Action};
+use trilith_types::networks::rules::{Protocol, Rule};
+use trilith_types::vms::Spec;
 
 use crate::remote::vm::enroll::resets_variables;
 

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use trilith_core::cluster::networks::api::{ChangeNetwork, GroupRules, NewNetwork};
-use trilith_core::cluster::records::Refusal;
-use trilith_core::cluster::vms::file::{GroupEntry, NetworkEntry};
-use trilith_core::types::names::{DomainName, NetName, Span};
-use trilith_core::types::networks::rules::{Protocol, Rule};
-use trilith_core::types::networks::{
+use trilith_cluster::networks::api::{ChangeNetwork, GroupRules, NewNetwork};
+use trilith_cluster::records::Refusal;
+use trilith_cluster::vms::file::{GroupEntry, NetworkEntry};
+use trilith_types::names::{DomainName, NetName, Span};
+use trilith_types::networks::rules::{Protocol, Rule};
+use trilith_types::networks::{
     DEFAULT_TENANT, Exit, Group, Network, Overlay, Site, SiteTrunk, Target,
 };
-use trilith_core::types::vms::{Nic, Spec};
+use trilith_types::vms::{Nic, Spec};
 
 use super::{Planner, Request, losses};
 use crate::remote::vm::apply::format::{self, differences};

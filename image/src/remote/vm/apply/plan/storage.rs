@@ -1,12 +1,13 @@
 //! Plans images and volumes. Images have no trash and never change, so all files share them and none deletes them.
 
-use trilith_core::cluster::vms::api::Fault;
-use trilith_core::cluster::vms::api::check::no_image;
-use trilith_core::cluster::vms::file::{ImageEntry, VolumeEntry};
-use trilith_core::cluster::vms::volume::{CreateVolume, VolumeState, VolumeView, wrong_size};
-use trilith_core::cluster::vms::{FORMAT, Image};
-use trilith_core::types::names::{ByteSize, Sha256, VolumeName};
-use trilith_core::types::vms::volumes::POOL;
+use trilith_cluster::records::format::FORMAT;
+use trilith_cluster::vms::Image;
+use trilith_cluster::vms::api::Fault;
+use trilith_cluster::vms::api::check::no_image;
+use trilith_cluster::vms::file::{ImageEntry, VolumeEntry};
+use trilith_cluster::vms::volume::{CreateVolume, VolumeState, VolumeView, wrong_size};
+use trilith_types::names::{ByteSize, Sha256, VolumeName};
+use trilith_types::vms::volumes::POOL;
 
 use super::{Planner, Request};
 

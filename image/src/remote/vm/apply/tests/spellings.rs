@@ -4,9 +4,9 @@ use std::fs;
 use std::path::Path;
 
 use clap::Parser;
-use trilith_core::types::vms::hardware::Bus;
-use trilith_core::types::vms::{Disk, Firmware, Spec};
 use trilith_golden::repository;
+use trilith_types::vms::hardware::Bus;
+use trilith_types::vms::{Disk, Firmware, Spec};
 
 use crate::remote::vm::apply::read::Wanted;
 use crate::remote::vm::settings::{Settings, disk};

@@ -3,23 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{from_value, json};
-use trilith_core::cluster::records::{Key, Refusal, Snapshot, Transaction, Versioned};
-use trilith_core::cluster::vms::api::view::Revision;
-use trilith_core::cluster::vms::api::{ChangeVm, VmView, spec_patch};
-use trilith_core::cluster::vms::changes::{
-    self, Cluster, Draft, attach, create, edit, trash, volumes,
-};
-use trilith_core::cluster::vms::format::NEWEST;
-use trilith_core::cluster::vms::seed::digest;
-use trilith_core::cluster::vms::tasks::Goal;
-use trilith_core::cluster::vms::volume::Volume;
-use trilith_core::cluster::vms::{Image, NodeVms, Start, Vm, Volumes};
-use trilith_core::config::secrets::sealing::Sealer;
-use trilith_core::node::render::api::settings::Settings;
-use trilith_core::types::names::{NetName, NodeId, NodeName, Span, TaskId, VmId};
-use trilith_core::types::networks::Overlay;
-use trilith_core::types::patch::merge;
-use trilith_core::types::vms::Power;
+use trilith_cluster::records::format::NEWEST;
+use trilith_cluster::records::{Key, Refusal, Snapshot, Transaction, Versioned};
+use trilith_cluster::vms::api::view::Revision;
+use trilith_cluster::vms::api::{ChangeVm, VmView, spec_patch};
+use trilith_cluster::vms::changes::{self, Cluster, Draft, attach, create, edit, trash, volumes};
+use trilith_cluster::vms::seed::digest;
+use trilith_cluster::vms::tasks::Goal;
+use trilith_cluster::vms::volume::Volume;
+use trilith_cluster::vms::{Image, NodeVms, Start, Vm, Volumes};
+use trilith_config::secrets::sealing::Sealer;
+use trilith_node::render::api::settings::Settings;
+use trilith_types::names::{NetName, NodeId, NodeName, Span, TaskId, VmId};
+use trilith_types::networks::Overlay;
+use trilith_types::patch::merge;
+use trilith_types::vms::Power;
 
 use crate::remote::vm::apply::plan::{Request, Step};
 use crate::remote::vm::apply::state::{State, by};

@@ -8,7 +8,7 @@ use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::version::{TLS12, TLS13};
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
-use trilith_core::types::names::sha256_bytes;
+use trilith_types::names::sha256_bytes;
 
 /// The verifier. Without a fingerprint, it refuses every certificate.
 #[derive(Debug)]

@@ -1,7 +1,7 @@
 //! The extensions of OVF by VMware, `VirtualBox`, oVirt and Xen (XCP-ng, `XenServer`). Xen Orchestra writes those of VMware, or none.
 
-use trilith_core::types::names::MacAddr;
-use trilith_core::types::vms::Firmware;
+use trilith_types::names::MacAddr;
+use trilith_types::vms::Firmware;
 
 use super::item::Item;
 use crate::remote::vm::import::model::{self, Os, Vm, index, switch};

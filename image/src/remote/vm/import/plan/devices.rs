@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use trilith_core::cluster::networks::cards::bad_address;
-use trilith_core::cluster::vms::api::check::{MOST_DEVICES, SECTOR, is_disk_size};
-use trilith_core::types::vms::hardware::{Bus, CardModel, Netboot};
-use trilith_core::types::vms::volumes::POOL;
-use trilith_core::types::vms::{Boot, Disk, Nic};
+use trilith_cluster::networks::cards::bad_address;
+use trilith_cluster::vms::api::check::MOST_DEVICES;
+use trilith_protocol::volumes::{SECTOR, is_disk_size};
+use trilith_types::vms::hardware::{Bus, CardModel, Netboot};
+use trilith_types::vms::volumes::POOL;
+use trilith_types::vms::{Boot, Disk, Nic};
 
 use super::Fate::{Changed, Dropped, Kept, Unstated};
 use super::{Origin, Plan, label};

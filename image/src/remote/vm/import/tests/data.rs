@@ -9,7 +9,7 @@ use std::time::UNIX_EPOCH;
 use anyhow::{Result, bail};
 use aws_lc_rs::digest::{SHA256, digest};
 use md5::{Digest as _, Md5};
-use trilith_core::cluster::vms::pools::Pool;
+use trilith_cluster::vms::pools::Pool;
 
 use super::{OVF, VMX, seal, vma};
 use crate::build::hex;

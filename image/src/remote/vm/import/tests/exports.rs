@@ -1,7 +1,7 @@
 //! Tests of the exports of oVirt, XCP-ng and Xen Orchestra, and of devices that a file lists in another order than their own.
 
 use serde_json::{Value, json};
-use trilith_core::types::vms::Firmware;
+use trilith_types::vms::Firmware;
 
 use super::plans::{check, line, planned};
 use crate::remote::vm::import::choices::Choices;

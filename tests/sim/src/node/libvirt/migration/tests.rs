@@ -1,5 +1,5 @@
-use trilith_core::node::vms::live::Action;
-use trilith_core::types::vms::live::Done;
+use trilith_node::vms::live::Action;
+use trilith_types::vms::live::Done;
 
 use super::*;
 use crate::cluster::config;

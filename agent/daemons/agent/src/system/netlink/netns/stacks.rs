@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use trilith_core::node::network::{Desired, Step};
+use trilith_node::network::{Desired, Step};
 use trilith_tests::command::sh;
 use trilith_tests::network::Neighbour;
 
@@ -179,7 +179,7 @@ fn vlans_and_mtus_can_be_changed_in_a_stack() {
         let mut link = want.links.remove(&storage).unwrap();
         let steps = lab.converge(&want).await;
         assert_eq!(texts(&steps), ["delete link storage"]);
-        if let trilith_core::node::network::Kind::Vlan { id, .. } = &mut link.kind {
+        if let trilith_node::network::Kind::Vlan { id, .. } = &mut link.kind {
             *id = 201.try_into().unwrap();
         }
         want.links.insert(storage, link);

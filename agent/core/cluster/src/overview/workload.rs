@@ -1,0 +1,236 @@
+//! The VMs on record, and the resources that they take.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use trilith_types::names::{NodeId, NodeName};
+use trilith_types::problem::Urgency;
+use trilith_types::vms::Power;
+use utoipa::ToSchema;
+
+use super::{Answers, Observations, VmUse};
+use crate::problems::{Attention, Cause};
+use crate::vms::Vm;
+use crate::vms::api::{ViewState, VmView};
+use crate::vms::placement::{Node, spare};
+
+/// The length of the lists of the busiest VMs.
+const BUSIEST: usize = 5;
+
+/// A summary of the VMs on record. Sizes are bytes.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Workload {
+    /// The number of VMs in each state.
+    pub states: BTreeMap<String, usize>,
+    /// The VMs that should run and do not, each with its node and the reason.
+    pub down: BTreeMap<String, (Option<NodeName>, String)>,
+    /// The VMs that have neither a schedule of backups nor a replica.
+    pub without_copy: Vec<String>,
+    /// The number of VMs that should run, and would start on no other node.
+    pub bound: usize,
+    /// The memory of the VMs of each node.
+    pub memory: BTreeMap<NodeId, u64>,
+    /// For each node, the memory of its VMs that would have no room elsewhere.
+    pub without_room: BTreeMap<NodeId, u64>,
+    /// The nodes that a person has drained.
+    pub drained: BTreeSet<NodeId>,
+    /// The memory that is free for new VMs.
+    pub free_memory: u64,
+    /// The number of CPUs that VMs may use.
+    pub cpus: u64,
+    /// The number of CPUs of all VMs.
+    pub promised_cpus: u64,
+    /// The size of all disks and volumes.
+    pub disks: u64,
+}
+
+/// One VM on record, for SNMP.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct VmBrief {
+    /// Its name.
+    pub name: String,
+    /// [`VmView::shown_state`].
+    pub state: String,
+    /// Whether it is switched on.
+    pub should_run: bool,
+    /// Its node, unless it is off.
+    pub node: Option<(NodeId, NodeName)>,
+    /// The number of its CPUs.
+    pub cpus: u16,
+    /// The size of its memory in bytes.
+    pub memory: u64,
+}
+
+impl VmBrief {
+    /// Summarises a VM.
+    pub fn of(vm: &Vm, view: &VmView) -> Self {
+        Self {
+            name: vm.name.to_string(),
+            state: view.shown_state(),
+            should_run: vm.power == Power::On,
+            node: view.present_node().map(|name| (vm.place.node, name.clone())),
+            cpus: vm.spec.cpus,
+            memory: vm.spec.memory,
+        }
+    }
+}
+
+/// The VMs in the overview.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct VmSummary {
+    /// Their number.
+    pub total: usize,
+    /// Their number in each state.
+    pub states: BTreeMap<String, usize>,
+    /// The VMs with the most busy CPUs.
+    pub busiest_cpu: Vec<Busy>,
+    /// The VMs that read and write the most bytes per second.
+    pub busiest_disk: Vec<Busy>,
+    /// The VMs that have neither a schedule of backups nor a replica.
+    pub without_copy: Vec<String>,
+}
+
+/// A VM with its use of one resource.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct Busy {
+    /// Its name.
+    pub name: String,
+    /// The amount.
+    pub value: f64,
+}
+
+/// The resources for VMs.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct Capacity {
+    /// Memory in bytes.
+    pub memory: Amounts,
+    /// CPUs.
+    pub cpus: Amounts,
+    /// Space in Ceph in bytes, without copies. Its total is 0 while Ceph does not answer.
+    pub storage: Amounts,
+    /// When Ceph will have no free space if the data grows as in the last 30 days, in seconds since 1970-01-01 UTC.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub storage_full: Option<u64>,
+}
+
+/// The amounts of one resource.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct Amounts {
+    /// All that VMs can have.
+    pub total: f64,
+    /// The part that they use now.
+    pub used: f64,
+    /// The sum of their sizes. For CPUs and storage it can exceed the total.
+    pub promised: f64,
+    /// The part that is free for new VMs.
+    pub free: f64,
+}
+
+/// Converts a measured number.
+#[expect(
+    clippy::cast_precision_loss,
+    reason = "no measurement has more than 15 significant digits"
+)]
+pub fn float(number: u64) -> f64 {
+    number as f64
+}
+
+impl Workload {
+    /// Summarises VMs. Each comes with its view, and with whether it has backups or a replica. `volumes`: the size of all
+    /// separate volumes.
+    pub fn of(
+        vms: &[(&Vm, VmView, bool)],
+        nodes: &BTreeMap<NodeId, Node<'_>>,
+        volumes: u64,
+    ) -> Self {
+        let (free_memory, without_room) = spare::reserve(nodes, vms.iter().map(|it| it.0));
+        let hosts =
+            nodes.values().filter(|node| !node.takes_no_vms()).filter_map(|node| node.hosting);
+        let cpus = hosts.map(|it| it.cpus as u64).sum();
+        let mut all = Self { without_room, free_memory, cpus, disks: volumes, ..Self::default() };
+        for (vm, view, has_copy) in vms {
+            *all.states.entry(view.shown_state()).or_default() += 1;
+            *all.memory.entry(vm.destination()).or_default() +=
+                if vm.holds_memory() { vm.spec.memory } else { 0 };
+            all.promised_cpus += u64::from(vm.spec.cpus);
+            all.disks += vm.spec.disks.iter().map(|disk| disk.size).sum::<u64>();
+            all.without_copy.extend((!has_copy).then(|| vm.name.to_string()));
+            all.bound += usize::from(vm.power == Power::On && spare::is_bound(vm, nodes));
+            all.down
+                .extend(failure(view).map(|why| (vm.name.to_string(), (view.node.clone(), why))));
+        }
+        all.without_copy.sort();
+        all
+    }
+}
+
+/// Why a VM that should run does not.
+fn failure(view: &VmView) -> Option<String> {
+    match view.state {
+        _ if view.power != Power::On => None,
+        ViewState::Crashed => Some(view.problem.clone().unwrap_or_else(|| "it has crashed".into())),
+        ViewState::Paused if view.needs_restart => None,
+        ViewState::Preparing | ViewState::Starting | ViewState::Paused | ViewState::Off => {
+            view.problem.clone()
+        }
+        ViewState::Running | ViewState::Stopping | ViewState::Deleting => None,
+    }
+}
+
+pub(super) fn problems(answers: &Answers) -> impl Iterator<Item = Attention> {
+    answers.observed.workload.iter().flat_map(|it| &it.down).map(|(name, (node, why))| {
+        let text = format!("the VM {name} does not run: {why}");
+        let help = answers.command(&format!("vm show {name}"));
+        Attention::new(&format!("vm {name}"), Urgency::Outage, Cause::Vm, text, help).on(node)
+    })
+}
+
+impl Observations {
+    fn uses(&self) -> impl Iterator<Item = (&String, &VmUse)> {
+        self.vitals.values().flat_map(|it| &it.vms)
+    }
+
+    pub(super) fn vms(&self) -> Option<VmSummary> {
+        let Workload { states, without_copy, .. } = self.workload.clone()?;
+        let busiest = |value: fn(&VmUse) -> f64| {
+            let all = self.uses().map(|(name, it)| Busy { name: name.clone(), value: value(it) });
+            let mut all: Vec<Busy> = all.filter(|it| it.value > 0.0).collect();
+            all.sort_by(|one, other| other.value.total_cmp(&one.value));
+            all.truncate(BUSIEST);
+            all
+        };
+        let (busiest_cpu, busiest_disk) = (busiest(|it| it.cpus), busiest(|it| it.disk));
+        Some(VmSummary {
+            total: states.values().sum(),
+            states,
+            busiest_cpu,
+            busiest_disk,
+            without_copy,
+        })
+    }
+
+    pub(super) fn capacity(&self) -> Option<Capacity> {
+        let (load, space) = (self.workload.as_ref()?, self.space().unwrap_or_default());
+        let sum = |value: fn(&VmUse) -> f64| self.uses().fold(0.0, |sum, (_, it)| sum + value(it));
+        let (promised, free) = (float(load.memory.values().sum()), float(load.free_memory));
+        let (total, used) = (float(load.cpus), sum(|it| it.cpus));
+        Some(Capacity {
+            memory: Amounts { total: promised + free, used: sum(|it| it.memory), promised, free },
+            cpus: Amounts {
+                total,
+                used,
+                promised: float(load.promised_cpus),
+                free: (total - used).max(0.0),
+            },
+            storage: Amounts {
+                total: space.used + space.free,
+                used: space.used,
+                promised: float(load.disks),
+                free: space.free,
+            },
+            storage_full: self.storage_full,
+        })
+    }
+}

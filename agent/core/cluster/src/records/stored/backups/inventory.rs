@@ -1,0 +1,48 @@
+//! The stored types of the inventory of a target.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::BackupId;
+
+/// The record of a target.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Inventory {
+    /// The format of the record.
+    pub format: u16,
+    /// The address of the target. Another address begins with an empty inventory.
+    location: String,
+    series: BTreeMap<String, Newest>,
+    #[serde(default)]
+    count: Count,
+    /// Why the last listing has failed.
+    problem: Option<String>,
+    /// Why the recovery kit could not be copied to the target. The record has format 14 while it has this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    kit_problem: Option<String>,
+}
+
+/// The number of all backups since the last job that may have deleted some.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Count {
+    /// The [`writers`] that it includes.
+    jobs: BTreeSet<String>,
+    most: usize,
+    found: usize,
+}
+
+/// The newest backup of a series.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Newest {
+    id: BackupId,
+    name: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    damage: Option<String>,
+    /// Whether its freeze has failed, and its VM still exists.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    unfrozen: bool,
+    /// When it was first missed, in seconds since 1970-01-01 UTC.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    missed: Option<u64>,
+}

@@ -1,0 +1,107 @@
+//! The oldest release that can run beside this one in a rollout.
+//!
+//! The version of an image is chosen by its operator, and does not show the release of Trilith in it. The newest record
+//! format that a node knows does ([`Configuration::format`](crate::apply::Configuration::format)): release 0.3
+//! reports 13, release 0.2 reports none, and release 0.1 does not know the request.
+
+use std::collections::BTreeMap;
+
+use trilith_types::names::{NodeId, NodeName};
+use trilith_types::version::Version;
+
+use super::View;
+use crate::records::format::THIRTEENTH;
+
+/// The name of the oldest supported release.
+const RELEASE: &str = "0.3";
+/// The newest record format that [`RELEASE`] knows.
+const FORMAT: u16 = THIRTEENTH;
+
+/// Nodes run a release from which there is no direct upgrade.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the release on {} is older than Trilith {RELEASE}: first upgrade all nodes to {RELEASE}, with the `trilith` of that release",
+    .nodes.iter().map(NodeName::as_str).collect::<Vec<_>>().join(", ")
+)]
+pub struct TooOld {
+    /// These nodes.
+    pub nodes: Vec<NodeName>,
+}
+
+/// The versions that nodes run or ran last, each with its nodes that answer. One of them can give the format for all.
+pub fn nodes_to_ask(view: &View) -> BTreeMap<&Version, Vec<NodeId>> {
+    let mut versions: BTreeMap<&Version, Vec<NodeId>> = BTreeMap::new();
+    for (id, member) in &view.nodes {
+        let Some(report) = &member.report else { continue };
+        let nodes = versions.entry(&report.running).or_default();
+        if member.silent.is_none() {
+            nodes.push(*id);
+        }
+    }
+    versions
+}
+
+/// Checks that no node is too old. `formats` has the newest record format of each version, and 0 if it reports none.
+///
+/// Nodes that are silent, or that the rollout leaves out, count as well: they would later run beside the new release.
+///
+/// # Errors
+/// A node runs a version that `formats` shows to be older than the oldest supported release.
+pub fn check(view: &View, formats: &BTreeMap<Version, u16>) -> Result<(), TooOld> {
+    let mut nodes = Vec::new();
+    for member in view.nodes.values() {
+        let format = member.report.as_ref().and_then(|report| formats.get(&report.running));
+        if format.is_some_and(|format| *format < FORMAT) {
+            nodes.push(member.name.clone());
+        }
+    }
+    if nodes.is_empty() { Ok(()) } else { Err(TooOld { nodes }) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::apply::Configuration;
+    use crate::records::format::NEWEST;
+
+    fn view() -> View {
+        let text = "nodes:
+  1: {name: n1, word: {running: '2', proven: true, boot: b}}
+  2: {name: n2, word: {running: '1', proven: true, boot: b}}
+  3: {name: n3, word: {running: '1', proven: true, boot: b}, silent: {why: gone, seconds: 9}}
+  4: {name: n4}
+";
+        serde_yaml::from_str(text).unwrap()
+    }
+
+    /// Checks a cluster whose version 1 knows this format.
+    fn check_with(format: u16) -> Result<(), TooOld> {
+        check(&view(), &[(Version::number(1), format), (Version::number(2), NEWEST)].into())
+    }
+
+    #[test]
+    fn nodes_of_release_0_2_are_refused_with_the_release_to_go_through() {
+        let answer = r#"{"node": 2, "edition": "1", "cluster_file": "", "secrets": ""}"#;
+        let answer: Configuration = serde_json::from_str(answer).unwrap();
+        assert_eq!(
+            check_with(answer.format).unwrap_err().to_string(),
+            "the release on n2, n3 is older than Trilith 0.3: first upgrade all nodes to 0.3, \
+             with the `trilith` of that release"
+        );
+    }
+
+    #[test]
+    fn release_0_3_is_the_oldest_that_is_accepted() {
+        assert!(check_with(12).is_err());
+        assert_eq!(check_with(13), Ok(()));
+        assert_eq!(check_with(NEWEST), Ok(()));
+    }
+
+    #[test]
+    fn only_nodes_that_answer_are_asked_for_the_format_of_their_version() {
+        let view = view();
+        let asked: Vec<Vec<NodeId>> = nodes_to_ask(&view).into_values().collect();
+        let expected = [2_u16, 1].map(|id| vec![NodeId::try_from(id).unwrap()]);
+        assert_eq!(asked, expected);
+    }
+}

@@ -1,0 +1,14 @@
+//! Templates: saved options for new VMs. A VM does not depend on the template that it was created with.
+
+pub use crate::records::stored::vms::{Template, TemplateOptions};
+use serde::{Deserialize, Serialize};
+use trilith_types::names::{SshKey, TemplateName};
+use trilith_types::vms::Spec;
+use utoipa::ToSchema;
+
+/// A list of templates, sorted by name.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct TemplateList {
+    /// The templates.
+    pub templates: Vec<Template>,
+}

@@ -1,0 +1,138 @@
+//! Proposes the disk rules of a node: the OS on its smallest flash disk, and Ceph on all others.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use trilith_config::cluster_file::{DiskKind, DiskSelector, Transport};
+use trilith_lifecycle::boot::CONFIG_LABEL;
+use trilith_lifecycle::disks::choose::mismatch;
+use trilith_lifecycle::disks::paths::Physical;
+use trilith_lifecycle::disks::{is_virtual, size};
+use trilith_lifecycle::slots::LEAST;
+use trilith_node::diagnosis::disks::Disk;
+use trilith_node::hardware_report::quoted;
+
+use super::leftovers::kinds;
+
+/// The physical disks of a server.
+pub(super) struct Disks<'a>(Vec<Physical<'a, Disk>>);
+
+impl<'a> Disks<'a> {
+    pub(super) fn new(disks: &'a [Disk]) -> Self {
+        Self(Physical::all(disks.iter().map(|disk| (disk.name.as_str(), disk))))
+    }
+
+    /// The disks that a node can use.
+    fn usable(&self) -> Vec<&Physical<'a, Disk>> {
+        self.0.iter().filter(|disk| is_usable(disk.disk)).collect()
+    }
+
+    /// The usable disks as text, such as `480 GB ssd, 2 × 4 TB hdd`.
+    pub(super) fn summary(&self) -> String {
+        let mut counts = BTreeMap::new();
+        for disk in self.usable() {
+            let kind = disk.disk.block.kind.map_or_else(|| "disk".into(), |kind| kind.to_string());
+            *counts.entry((kind, size(disk.disk.block.size))).or_insert(0) += 1;
+        }
+        let text = |((kind, size), count): ((String, String), u32)| match count {
+            1 => format!("{size} {kind}"),
+            _ => format!("{count} × {size} {kind}"),
+        };
+        let all: Vec<String> = counts.into_iter().rev().map(text).collect();
+        if all.is_empty() { "none".to_owned() } else { all.join(", ") }
+    }
+
+    /// The disk for the OS. It is none of the disks in `late`, which the initrd cannot open.
+    fn system(&self, late: &BTreeMap<String, String>) -> Option<&Physical<'a, Disk>> {
+        let bootable = self.usable().into_iter().filter(|disk| !late.contains_key(disk.name));
+        bootable.min_by_key(|disk| {
+            let block = &disk.disk.block;
+            (block.kind.is_none_or(|kind| kind == DiskKind::Hdd), block.size)
+        })
+    }
+
+    /// The kind and the size of each disk for Ceph.
+    pub(super) fn for_ceph(&self, late: &BTreeMap<String, String>) -> Vec<(Option<DiskKind>, u64)> {
+        let system = self.system(late).map(|disk| disk.name);
+        let others = self.usable().into_iter().filter(|disk| Some(disk.name) != system);
+        others.map(|disk| (disk.disk.block.kind, disk.disk.block.size)).collect()
+    }
+
+    /// The lines for the node, without indentation.
+    pub(super) fn rules(&self, late: &BTreeMap<String, String>) -> Vec<String> {
+        let (usable, system) = (self.usable(), self.system(late));
+        let mut lines = match system.and_then(|disk| self.exact(disk)) {
+            Some(rule) => vec![format!("system_disk: {rule}")],
+            None => vec!["# It has no disk for the OS.".to_owned()],
+        };
+        lines.extend(not_blank(system.as_slice(), "wipe"));
+        let mut others: BTreeMap<_, Vec<&Physical<'a, Disk>>> = BTreeMap::new();
+        for disk in usable.into_iter().filter(|disk| Some(disk.name) != system.map(|it| it.name)) {
+            others.entry(disk.disk.block.kind).or_default().push(disk);
+        }
+        lines.push(if others.is_empty() { "osds: []" } else { "osds:" }.to_owned());
+        for (kind, disks) in others {
+            let rules = self.osds(kind, &disks).into_iter().map(|rule| format!("  - {{{rule}}}"));
+            lines.extend(not_blank(&disks, "overwrite").map(|remark| format!("  {remark}")));
+            lines.extend(rules);
+        }
+        lines
+    }
+
+    /// The rules for OSDs on these disks, which are all others of one kind: one rule for all,
+    /// unless it also selects other disks.
+    fn osds(&self, kind: Option<DiskKind>, disks: &[&Physical<'a, Disk>]) -> Vec<String> {
+        let least = disks.iter().map(|disk| disk.disk.block.size).min().unwrap_or_default();
+        let least = size(least).replace(' ', "");
+        let names: Vec<&str> = disks.iter().map(|disk| disk.name).collect();
+        let common = kind.map(|kind| format!("{{kind: {kind}, min_size: {least}}}"));
+        match common.filter(|rule| self.selected(rule) == names) {
+            Some(rule) if disks.len() == 1 => vec![format!("disk: {rule}")],
+            Some(rule) => vec![format!("disk: {rule}, count: {}", disks.len())],
+            None => {
+                let rules = disks.iter().filter_map(|disk| self.exact(disk));
+                rules.map(|rule| format!("disk: {rule}")).collect()
+            }
+        }
+    }
+
+    /// A rule that selects only this disk.
+    fn exact(&self, disk: &Physical<'a, Disk>) -> Option<String> {
+        let block = disk.block();
+        let serial = block.label_serial().map(|it| format!("{{serial: {}}}", quoted(it)));
+        let wwn = block.wwn.as_deref().map(|it| format!("{{wwn: {}}}", quoted(it)));
+        let path = block.paths.first().map(|it| format!("{{path: {}}}", quoted(it)));
+        let mut rules = [serial, wwn, path].into_iter().flatten();
+        rules.find(|rule| self.selected(rule) == [disk.name])
+    }
+
+    /// The names of the disks that a rule selects.
+    fn selected(&self, rule: &str) -> Vec<&'a str> {
+        let Ok(rule) = DiskSelector::parse(rule) else { return Vec::new() };
+        let fits = |disk: &&Physical<'a, Disk>| mismatch(&rule, disk.name, &disk.block()).is_none();
+        self.0.iter().filter(fits).map(|disk| disk.name).collect()
+    }
+}
+
+/// Whether a node can use a disk: it is neither virtual nor on USB, not the boot medium, and large
+/// enough.
+pub(super) fn is_usable(disk: &Disk) -> bool {
+    let Disk { name, block, .. } = disk;
+    let is_fixed = block.transport != Some(Transport::Usb) && !name.starts_with("sr");
+    block.size >= LEAST && is_fixed && !is_virtual(name) && !is_medium(disk)
+}
+
+/// Whether a disk is a boot medium.
+pub(super) fn is_medium(disk: &Disk) -> bool {
+    disk.partitions.iter().any(|part| part.label.as_deref() == Some(CONFIG_LABEL))
+}
+
+/// A comment for disks that hold data, and are therefore left alone until `key` names them.
+fn not_blank(disks: &[&Physical<'_, Disk>], key: &str) -> Option<String> {
+    let full = disks.iter().filter(|disk| !kinds(disk).is_empty());
+    let all: BTreeSet<String> = disks.iter().flat_map(|disk| kinds(disk).into_keys()).collect();
+    let all = all.into_iter().collect::<Vec<_>>().join(", ");
+    let serials = full.filter_map(|disk| disk.disk.block.label_serial().map(quoted));
+    let serials = serials.collect::<Vec<_>>().join(", ");
+    (!serials.is_empty())
+        .then(|| format!("# It holds data ({all}). To erase it, add `{key}: [{serials}]`."))
+}

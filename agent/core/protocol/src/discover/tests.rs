@@ -1,0 +1,143 @@
+//! Golden proposals: each case in `plans/discover` has the servers, and a cluster file if it is not that of
+//! `trilith cluster init`.
+
+use std::fmt::Write as _;
+
+use trilith_config::cluster_file::{self, Severity, load};
+use trilith_config::operators::who;
+use trilith_config::secrets::certificate::Certificate;
+use trilith_config::secrets::sample::Authority;
+
+use super::sections::Section;
+use super::*;
+
+const TEMPLATE: &str = include_str!("../../../../../image/src/cluster/init/cluster.yaml");
+const KEY: &str =
+    "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAILM+rvN+ot98qgEN796jTiQfZfG1KaT0PtFDJ/XFSqti";
+
+fn template() -> String {
+    TEMPLATE.replace("CLUSTER_NAME", "attic").replace("SSH_PUBLIC_KEY", KEY)
+}
+
+fn found(servers: &str) -> Vec<Found> {
+    serde_yaml::from_str(servers).unwrap()
+}
+
+fn three_equal_servers() -> Vec<Found> {
+    found(&trilith_golden::section("discover/three_equal_servers", "servers.yaml"))
+}
+
+/// The table of the servers, the changed parts of the cluster file, and its errors.
+fn answer(servers: &str, file: Option<&str>) -> String {
+    let file = file.map_or_else(template, str::to_owned);
+    let found = found(servers);
+    let Proposal { text, names, added } = propose(&file, &load(&file).unwrap(), &found).unwrap();
+    let mut answer = format!("{}\n\n{added} new\n", table(&found, &names).join("\n"));
+    for key in ["coordinators", "nodes"] {
+        let section = Section::find(&text, key).unwrap();
+        answer.push_str(section.key);
+        answer.extend((key == "nodes").then(|| section.items().concat()));
+    }
+    let checked = cluster_file::check(&text);
+    for problem in checked.problems.iter().filter(|it| it.severity == Severity::Error) {
+        writeln!(answer, "! {}: {}", problem.path, problem.reason).unwrap();
+    }
+    if let Some(config) = checked.config {
+        let again = propose(&text, &config, &found).unwrap();
+        assert_eq!(again, Proposal { text, names, added: 0 }, "a second search changes nothing");
+    }
+    answer
+}
+
+#[test]
+fn golden_proposals() {
+    trilith_golden::check_cases("discover", 4, "answer.txt", |case| {
+        answer(case.section("servers.yaml"), case.optional("cluster.yaml"))
+    });
+}
+
+#[test]
+fn the_server_with_the_least_memory_becomes_the_witness() {
+    let mut found = three_equal_servers();
+    found[0].server.memory = 2 << 30;
+    let before = template().replace("name: hv3", "name: witness\n    witness: true");
+    let after = propose(&before, &load(&before).unwrap(), &found).unwrap();
+    assert_eq!(after.names, ["witness", "hv1", "hv2"]);
+    let witness = Section::find(&after.text, "nodes").unwrap().items().pop().unwrap();
+    assert!(witness.contains("witness: true") && witness.contains("system_disk"), "{witness}");
+    assert!(!witness.contains("osds"), "{witness}");
+}
+
+#[test]
+fn two_new_servers_keep_four_copies_only_with_two_equal_disks_each() {
+    let before = template()
+        .replace("name: hv3", "name: witness\n    witness: true")
+        .replace("min_size: 400GB}\n", "min_size: 400GB}\n      count: 2\n")
+        + copies::FOUR;
+    let size = |change: fn(&mut Vec<Disk>)| {
+        let mut found = three_equal_servers();
+        change(&mut found[1].server.disks);
+        let after = propose(&before, &load(&before).unwrap(), &found).unwrap();
+        load(&after.text).unwrap().settings.ceph.pool.size
+    };
+    assert_eq!(size(|_| {}), 4);
+    assert_eq!(size(|disks| disks.truncate(2)), 2);
+    assert_eq!(size(|disks| disks[2].block.size *= 2), 2);
+}
+
+#[test]
+fn the_rest_of_the_cluster_file_stays() {
+    let before = template();
+    let found = three_equal_servers();
+    let after = propose(&before, &load(&before).unwrap(), &found).unwrap().text;
+    let [old, new] = [&before, &after].map(|text| Section::find(text, "nodes").unwrap());
+    assert_eq!(old.after, new.after);
+    let old = old.before.split_once("# CHANGE: `trilith discover` enters").unwrap().0;
+    let new = new.before.split_once("# `trilith discover` has found these servers").unwrap().0;
+    assert_eq!(old, new);
+}
+
+#[test]
+fn a_file_with_its_nodes_in_another_form_is_left_alone() {
+    let file = template();
+    let config = load(&file).unwrap();
+    for changed in [file.replace("\nnodes:", "\n\"nodes\":"), "nodes: [{id: 1}]\n".to_owned()] {
+        assert_eq!(propose(&changed, &config, &[]), None);
+    }
+}
+
+#[test]
+fn the_certificate_of_a_server_is_not_that_of_an_operator_or_node() {
+    let names = certificate_names();
+    let mut made = Certificate::read(&Authority::new("lab").issue(&names).certificate).unwrap();
+    (made.client, made.server) = (true, false);
+    assert_eq!(who(&made), None);
+    assert!(trilith_types::names::NodeName::try_from(HOST.to_owned()).is_err());
+}
+
+#[test]
+fn the_file_on_the_medium_has_key_certificate_and_authority() {
+    let block =
+        |kind: &str, text: &str| format!("-----BEGIN {kind}-----\n{text}\n-----END {kind}-----\n");
+    let key = block("PRIVATE KEY", "a");
+    let certificates = ["b", "c", "d"].map(|text| block("CERTIFICATE", text));
+    let read = identity(&format!("{key}{}", certificates.concat())).unwrap();
+    assert_eq!(read.key.reveal(), key);
+    assert_eq!(read.certificate, certificates[0]);
+    assert_eq!(read.authority, certificates[1..].concat());
+    assert_eq!(identity(&certificates.concat()), None);
+    assert_eq!(identity(&format!("{key}{}", certificates[0])), None);
+}
+
+#[test]
+fn only_network_cards_that_are_down_are_set_up() {
+    let link = |text: &str| serde_yaml::from_str::<ObservedLink>(text).unwrap();
+    let links = [
+        link("{name: eno1, kind: nic}"),
+        link("{name: eno2, kind: nic, up: true}"),
+        link("{name: br0, kind: bridge}"),
+    ];
+    let steps: Vec<String> = set_up(&links).iter().map(ToString::to_string).collect();
+    assert_eq!(steps.len(), 3, "{steps:?}");
+    assert!(steps.iter().all(|step| step.contains("eno1")), "{steps:?}");
+}
