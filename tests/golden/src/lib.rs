@@ -7,6 +7,7 @@
 
 mod case; // the format of a file with sections
 mod plans; // the plans of a subject of the agent
+mod status; // parts of the status of a node
 #[cfg(test)]
 mod tests;
 
@@ -16,6 +17,7 @@ use std::{env, fs};
 
 pub use case::Case;
 pub use plans::check_plans;
+pub use status::{faults, reworded};
 
 const PLANS: &str = "agent/core/plans";
 /// The number of lines of each text that the report of a difference shows.

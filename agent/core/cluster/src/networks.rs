@@ -10,8 +10,8 @@ pub mod explain; // the way of a packet
 mod join; // joins the records with the VMs
 pub mod ports; // gives the cards of VMs their ports
 pub mod publish; // the names of VMs in the site's DNS
-#[cfg(test)]
-pub(crate) mod sample; // records for tests
+#[cfg(any(test, feature = "samples"))]
+pub mod sample; // records for tests
 mod settings; // the domain, the reserved addresses and the ACL of a network
 #[cfg(test)]
 mod tests;

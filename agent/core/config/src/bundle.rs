@@ -15,8 +15,8 @@ use crate::secrets::services::Entry;
 use crate::secrets::{self, NodeSecrets, Secret};
 
 pub mod reset; // the permission of one medium to erase the node
-#[cfg(test)]
-pub(crate) mod sample;
+#[cfg(any(test, feature = "samples"))]
+pub mod sample;
 mod signature; // the signature in the first line of a bundle
 #[cfg(test)]
 mod tests;

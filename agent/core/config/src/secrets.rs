@@ -7,8 +7,8 @@ mod check; // checks the secrets of a bundle
 pub mod needs; // the secrets that a node needs
 pub mod redact; // removes secrets from texts
 pub mod replacement; // entries for the replacement of a server
-#[cfg(test)]
-pub(crate) mod sample; // secrets for tests
+#[cfg(any(test, feature = "samples"))]
+pub mod sample; // secrets for tests
 pub mod sealing; // encrypts secrets for records
 pub mod services; // secrets that were added after the format of the bundle was fixed
 

@@ -2,7 +2,7 @@
 //! (`trilith-drain`) reports, and the choice of the VM that moves next.
 //!
 //! There are two reasons for a move: the node restarts in a rollout, or a person has requested it
-//! ([`trilith_cluster::vms::moves`]). One request file serves both, and the rollout has priority: while any node prepares its
+//! (`trilith_cluster::vms::moves`). One request file serves both, and the rollout has priority: while any node prepares its
 //! restart, only its VMs move.
 //!
 //! The request file exists as long as VMs should leave the node. `trilith-drain` looks at the VMs that run on the node

@@ -7,7 +7,7 @@
 //!
 //! - At most one node sends frames with a floating address at any moment.
 //! - When a majority lists a boot in [`Status::refused`], no frame of a protected VM leaves that
-//!   boot any more. [`trilith_cluster::fencing`] relies on this.
+//!   boot any more. `trilith_cluster::fencing` relies on this.
 //!
 //! # Timeline of one request
 //!

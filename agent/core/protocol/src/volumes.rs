@@ -10,9 +10,9 @@ pub mod extents; // a disk without its holes
 pub mod groups; // commands for groups of volumes
 pub mod jobs; // messages of a worker
 pub mod object_map; // Ceph's list of the objects of a volume
-pub mod snapshots;
+pub mod snapshots; // snapshots, and their names in Ceph
 pub mod usage; // the space that a volume takes
-pub mod variables; // the volume with the UEFI variables // snapshots, and their names in Ceph
+pub mod variables; // the volume with the UEFI variables
 
 /// The exit code of [`PROGRAM`] if a pool has no room for the data (`EX_CANTCREAT` in sysexits.h).
 pub const NO_ROOM: u8 = 73;
@@ -116,7 +116,7 @@ pub enum Command {
         /// Its content in base64. The rest of the volume is empty.
         data: String,
     },
-    /// Add the missing [`certificates`](trilith_cluster::vms::certificates) to a volume with UEFI variables, in one write.
+    /// Add the missing [certificates](variables) to a volume with UEFI variables, in one write.
     Enroll {
         /// Its name.
         volume: String,

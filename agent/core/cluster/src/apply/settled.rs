@@ -134,14 +134,14 @@ mod tests {
 
     #[test]
     fn an_old_failure_does_not_hide_steps_whose_effect_is_unknown() {
-        let old = Faults::named(&[], &["sda"]);
+        let old = trilith_golden::faults(&[], &["sda"]);
         let now = planned("osds", "retry", Faults { is_provisional: true, ..old.clone() });
         assert_eq!(unsettled(&planned("osds", "retry", old), &now, &[], &[]).len(), 1);
     }
 
     #[test]
     fn a_busy_or_retrying_subject_is_compared_by_its_faults() {
-        let with = |state: &str, steps: &[&str]| planned("osds", state, Faults::named(&[], steps));
+        let with = |state: &str, steps: &[&str]| planned("osds", state, trilith_golden::faults(&[], steps));
         for was in ["running", "retry"] {
             for is in ["retry", "degraded"] {
                 let after = |now| unsettled(&with(was, &["sda"]), &with(is, now), &[], &[]);
@@ -154,9 +154,9 @@ mod tests {
 
     #[test]
     fn a_problem_behind_a_repaired_step_does_not_count_unless_it_is_an_outage() {
-        let before = planned("services", "retry", Faults::named(&["b.service"], &["/etc/a"]));
+        let before = planned("services", "retry", trilith_golden::faults(&["b.service"], &["/etc/a"]));
         let count = |new: &str| {
-            let now = planned("services", "degraded", Faults::named(&["b.service", new], &[]));
+            let now = planned("services", "degraded", trilith_golden::faults(&["b.service", new], &[]));
             unsettled(&before, &now, &[], &[]).len()
         };
         assert_eq!(["a.service", "frr.service"].map(count), [0, 1]);
@@ -165,7 +165,7 @@ mod tests {
     #[test]
     fn further_warnings_of_a_damaged_ceph_do_not_count_and_failed_steps_do() {
         let with = |state: &str, warnings: &[&str], steps: &[&str]| {
-            planned(Pools::NAME, state, Faults::named(warnings, steps))
+            planned(Pools::NAME, state, trilith_golden::faults(warnings, steps))
         };
         let count = |before: &NodeStatus, now| unsettled(before, &now, &[], &[]).len();
         let damaged = with("degraded", &["OSD_DOWN"], &[]);

@@ -1,4 +1,5 @@
 //! A cluster with networks and VMs, for tests.
+#![allow(clippy::expect_used, clippy::unwrap_used, clippy::missing_panics_doc, missing_docs, reason = "only tests use this")]
 
 use serde_json::{Value, json};
 use trilith_config::cluster_file::{self, Config};
@@ -11,25 +12,25 @@ use crate::records::Refusal;
 use crate::records::stored::vms::{Start, Vm};
 
 /// The cluster file of the tests on a real kernel.
-pub(crate) const CLUSTER: &str = include_str!("../../../../../tests/networks/cluster.yaml");
+pub const CLUSTER: &str = include_str!("../../../../../tests/networks/cluster.yaml");
 
 /// Records that are changed by requests of the API.
 #[derive(Debug, Clone)]
-pub(crate) struct Sample {
-    pub(crate) config: Config,
-    pub(crate) site: Site,
-    pub(crate) records: Records,
-    pub(crate) vms: Vec<Vm>,
-    pub(crate) report: Report,
+pub struct Sample {
+    pub config: Config,
+    pub site: Site,
+    pub records: Records,
+    pub vms: Vec<Vm>,
+    pub report: Report,
 }
 
-pub(crate) fn name(text: &str) -> NetName {
+pub fn name(text: &str) -> NetName {
     text.to_owned().try_into().unwrap()
 }
 
 impl Sample {
     /// A cluster without networks.
-    pub(crate) fn empty() -> Self {
+    pub fn empty() -> Self {
         let config = cluster_file::load(CLUSTER).unwrap();
         Self {
             site: Site::of(&config),
@@ -41,7 +42,7 @@ impl Sample {
     }
 
     /// Each kind of network, group and public address.
-    pub(crate) fn full() -> Self {
+    pub fn full() -> Self {
         let mut it = Self::empty();
         it.records.add_tenant(&name("other")).unwrap();
         for (network, request) in [
@@ -77,7 +78,7 @@ impl Sample {
     }
 
     /// Keeps a change only if it is not refused, as the API does.
-    pub(crate) fn change(
+    pub fn change(
         &mut self,
         change: impl FnOnce(&mut Records, &Self) -> Result<(), Refusal>,
     ) -> Result<(), Refusal> {
@@ -88,19 +89,19 @@ impl Sample {
         Ok(())
     }
 
-    pub(crate) fn network(&mut self, network: &str, request: Value) -> Result<(), Refusal> {
+    pub fn network(&mut self, network: &str, request: Value) -> Result<(), Refusal> {
         self.change(|records, it| {
             records.add_network(&name(network), &serde_json::from_value(request).unwrap(), &it.site)
         })
     }
 
-    pub(crate) fn group(&mut self, group: &str, rules: Value) -> Result<(), Refusal> {
+    pub fn group(&mut self, group: &str, rules: Value) -> Result<(), Refusal> {
         self.change(|records, _| {
             records.put_group(&name(group), &serde_json::from_value(rules).unwrap())
         })
     }
 
-    pub(crate) fn public(&mut self, public: &str, request: Value) -> Result<(), Refusal> {
+    pub fn public(&mut self, public: &str, request: Value) -> Result<(), Refusal> {
         self.change(|records, it| {
             let vm = it.vms.iter().find(|vm| request["vm"] == vm.name.as_str());
             records.add_public(
@@ -112,7 +113,7 @@ impl Sample {
     }
 
     /// Creates a running VM, or replaces its cards.
-    pub(crate) fn vm(&mut self, vm: &str, node: u16, nics: Value) -> Result<(), Refusal> {
+    pub fn vm(&mut self, vm: &str, node: u16, nics: Value) -> Result<(), Refusal> {
         let at = self.vms.iter().position(|it| it.name.as_str() == vm).unwrap_or(self.vms.len());
         let id = format!("00000000-0000-4000-8000-{at:012}").try_into().unwrap();
         let mut vm = Vm::new(
@@ -129,11 +130,11 @@ impl Sample {
     }
 
     /// The address of the first card of a VM.
-    pub(crate) fn mac(&self, vm: &str) -> MacAddr {
+    pub fn mac(&self, vm: &str) -> MacAddr {
         definition::mac(&self.vms.iter().find(|it| it.name.as_str() == vm).unwrap().id, 0)
     }
 
-    pub(crate) fn catalog(&self) -> Catalog {
+    pub fn catalog(&self) -> Catalog {
         Catalog::new(self.records.clone(), self.vms.iter(), &[&self.report])
     }
 }

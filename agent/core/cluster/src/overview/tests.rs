@@ -328,7 +328,7 @@ fn overview_depends_on_no_text_for_people() {
     let before = overview(&answers);
     for asked in answers.nodes.values_mut() {
         if let Answer::Status { status, .. } = &mut asked.answer {
-            **status = trilith_types::status::tests::reworded(status);
+            **status = trilith_golden::reworded(status);
         }
     }
     assert_eq!(overview(&answers), before);

@@ -254,4 +254,18 @@ mod tests {
         let unclear: Vec<_> = parts.unclear.values().map(String::as_str).collect();
         assert_eq!(unclear, ["arbiter", "standby_leader", "read-only"]);
     }
+
+    #[test]
+    fn texts_for_people_are_not_read() {
+        let mut libvirt = SubjectStatus::waiting("", 0);
+        libvirt.state = State::Converged;
+        libvirt.details = serde_json::from_value(serde_json::json!({
+            "values": {},
+            "more": {"machines": "0 running, 0 defined", "libvirt": "1", "qemu": "1"},
+        }))
+        .unwrap();
+        let subjects = [("libvirt".to_owned(), libvirt)].into();
+        let status = NodeStatus { subjects, ..NodeStatus::new("1".into()) };
+        assert_eq!(Parts::of(&status).0.vms, None);
+    }
 }

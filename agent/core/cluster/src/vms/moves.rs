@@ -179,31 +179,6 @@ mod tests {
         assert!(moves(running(), "boot1").is_empty());
     }
 
-    #[test]
-    fn rollout_has_priority_over_requested_moves() {
-        let name = |name: &str| NodeName::try_from(name.to_owned()).unwrap();
-        let to = |node| Move {
-            vm: "u".into(),
-            name: "web1".into(),
-            to: name(node),
-            number: Some(7),
-            steady: false,
-            optional: false,
-        };
-        let upgrade = |phase| NodeUpgrade {
-            node: id(2),
-            request: 1,
-            version: "2".parse().unwrap(),
-            again: false,
-            noout: false,
-            phase,
-        };
-        let (moves, node) = ([to("n2"), to("n3")], name("n2"));
-        assert_eq!(permitted(&moves, None).len(), 2);
-        assert!(permitted(&moves, Some((&upgrade(Phase::Prepares), Some(&node)))).is_empty());
-        let restarts = upgrade(Phase::Activated { boot: "b".into() });
-        assert_eq!(permitted(&moves, Some((&restarts, Some(&node)))), moves[1..]);
-    }
 
     #[test]
     fn progress_is_reported_only_for_the_present_request() {

@@ -1,4 +1,5 @@
 //! Signed bundles for tests.
+#![allow(clippy::expect_used, clippy::unwrap_used, clippy::missing_panics_doc, missing_docs, reason = "only tests use this")]
 
 use trilith_types::names::NodeId;
 
@@ -8,7 +9,7 @@ use crate::secrets::NodeSecrets;
 use crate::secrets::sample::AUTHORITY;
 
 /// Makes a bundle with these secrets, signed by the authority of the samples.
-pub(crate) fn bundle(
+pub fn bundle(
     node: NodeId,
     cluster: &str,
     secrets: &NodeSecrets,
@@ -18,7 +19,7 @@ pub(crate) fn bundle(
 }
 
 /// Signs the changed text of a bundle again, by the authority of the samples.
-pub(crate) fn sign(text: &str) -> String {
+pub fn sign(text: &str) -> String {
     let body = text.split_once('\n').filter(|(line, _)| line.starts_with("# signature"));
     super::sign(body.map_or(text, |(_, body)| body), &AUTHORITY.key()).expect("a signature")
 }

@@ -1,4 +1,5 @@
 //! Secrets for tests: exactly those that a node needs.
+#![allow(clippy::expect_used, clippy::unwrap_used, clippy::missing_panics_doc, missing_docs, reason = "only tests use this")]
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -18,10 +19,10 @@ use super::{Ceph, Identity, NodeSecrets, Postgres, Secret, ZooKeeper};
 use crate::cluster_file::Config;
 
 /// The certificate authority of all samples.
-pub(crate) static AUTHORITY: LazyLock<Authority> = LazyLock::new(|| Authority::new("sample"));
+pub static AUTHORITY: LazyLock<Authority> = LazyLock::new(|| Authority::new("sample"));
 
 /// The secrets of a node. They are the same at each call, except for the new `identity`.
-pub(crate) fn secrets(config: &Config, id: NodeId) -> NodeSecrets {
+pub fn secrets(config: &Config, id: NodeId) -> NodeSecrets {
     let needs = Needs::of(config, config.node(id).expect("the node"));
     let password = |name: &str| Secret::from(format!("secret-of-{name}"));
     let key = |entity: &String| (entity.clone(), ceph_key(entity));
@@ -83,13 +84,13 @@ fn host_key() -> Secret {
 }
 
 /// A certificate authority for one test.
-pub(crate) struct Authority {
-    pub(crate) certificate: String,
+pub struct Authority {
+    pub certificate: String,
     issuer: Issuer<'static, KeyPair>,
 }
 
 impl Authority {
-    pub(crate) fn new(name: &str) -> Self {
+    pub fn new(name: &str) -> Self {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -100,12 +101,12 @@ impl Authority {
     }
 
     /// Its private key.
-    pub(crate) fn key(&self) -> Secret {
+    pub fn key(&self) -> Secret {
         Secret::from(pem("PRIVATE KEY", self.issuer.key().serialized_der()))
     }
 
     /// Issues a certificate with these names.
-    pub(crate) fn issue(&self, names: &CertificateNames) -> Identity {
+    pub fn issue(&self, names: &CertificateNames) -> Identity {
         let mut params = CertificateParams::default();
         let dns = names
             .dns

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use trilith_types::problem::Problem;
-use trilith_types::status::tests::reworded;
+use trilith_golden::reworded;
 use trilith_types::status::trial::{
     Failed, FailedList, NO_REASON, Spent, TrialFailure, TrialReport, TrialState, Verdict,
 };
@@ -61,7 +61,7 @@ fn with_services(state: State, faults: Option<Faults>) -> Now {
 
 fn retrying(problems: &[&str], steps: &[&str]) -> Now {
     let state = State::Retry { error: "refused".into(), at: 0 };
-    with_services(state, Some(Faults::named(problems, steps)))
+    with_services(state, Some(trilith_golden::faults(problems, steps)))
 }
 
 /// The record of a state, as the next boot reads it.
@@ -73,7 +73,7 @@ fn recorded(now: &Now) -> Before {
 #[test]
 fn a_step_that_failed_before_hides_no_new_fault() {
     let failing = retrying(&[], &["/etc/a"]);
-    let busy = with_services(State::Running, Some(Faults::named(&[], &["/etc/a"])));
+    let busy = with_services(State::Running, Some(trilith_golden::faults(&[], &["/etc/a"])));
     for before in [&failing, &busy].map(recorded) {
         assert_eq!(evaluate(&before, &failing), Verdict::Proven);
         let text = shown(&evaluate(&before, &retrying(&["ssh.service"], &["/etc/a"])));
@@ -83,14 +83,14 @@ fn a_step_that_failed_before_hides_no_new_fault() {
 
 #[test]
 fn a_step_that_failed_before_does_not_hide_steps_whose_effect_is_unknown() {
-    let faults = Faults { is_provisional: true, ..Faults::named(&[], &["/etc/a"]) };
+    let faults = Faults { is_provisional: true, ..trilith_golden::faults(&[], &["/etc/a"]) };
     let now = with_services(State::Retry { error: "refused".into(), at: 0 }, Some(faults));
     assert_ne!(evaluate(&recorded(&retrying(&[], &["/etc/a"])), &now), Verdict::Proven);
 }
 
 #[test]
 fn a_release_that_repairs_a_step_is_not_blamed_for_the_problem_behind_it() {
-    let problems = Faults::named(&["a.service"], &[]).problems;
+    let problems = trilith_golden::faults(&["a.service"], &[]).problems;
     let now = with_services(State::Degraded { problems }, None);
     assert_eq!(evaluate(&recorded(&retrying(&[], &["/etc/a"])), &now), Verdict::Proven);
     let both = recorded(&retrying(&[], &["/etc/a", "/etc/b"]));
@@ -101,7 +101,7 @@ fn a_release_that_repairs_a_step_is_not_blamed_for_the_problem_behind_it() {
 
 #[test]
 fn an_old_problem_of_a_unit_does_not_excuse_a_failing_step() {
-    let problems = Faults::named(&["a.service"], &[]).problems;
+    let problems = trilith_golden::faults(&["a.service"], &[]).problems;
     let before = recorded(&with_services(State::Degraded { problems }, None));
     assert_ne!(evaluate(&before, &retrying(&[], &["a.service"])), Verdict::Proven);
 }

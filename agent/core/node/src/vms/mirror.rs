@@ -1,4 +1,4 @@
-//! The part of a node in the move of a disk ([`trilith_cluster::vms::disks`]).
+//! The part of a node in the move of a disk (`trilith_cluster::vms::disks`).
 //!
 //! Each step follows from the present state in libvirt, so the agent and the daemon can restart at any time.
 

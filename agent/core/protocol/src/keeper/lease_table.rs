@@ -281,7 +281,7 @@ mod tests {
     use std::ops::Range;
 
     use super::*;
-    use trilith_cluster::vms::decision::tests::id;
+    use crate::keeper::tests::id;
 
     const GRANTED: Outcome = Outcome { granted: true, same_voters: true };
 

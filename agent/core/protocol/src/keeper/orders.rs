@@ -44,7 +44,7 @@ pub struct Orders {
     /// The time without a lease after which the guarded VMs end; `None`: never.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub guard: Option<Millis>,
-    /// The VMs that continue when the lease returns ([`trilith_cluster::vms::targets::confirmed`]);
+    /// The VMs that continue when the lease returns (`trilith_cluster::vms::targets::confirmed`);
     /// `None`: all.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub confirmed: Option<BTreeSet<VmId>>,

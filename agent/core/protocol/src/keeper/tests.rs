@@ -1,10 +1,13 @@
 //! Keepers on a simulated network, with the kernel's timers. Each millisecond is checked for two primaries.
 
-use trilith_cluster::vms::decision::tests::id;
 
 use super::*;
 
 mod model; // every order of messages and times
+
+pub(super) fn id(number: u16) -> NodeId {
+    NodeId::try_from(number).unwrap()
+}
 
 /// A keeper with its kernel.
 struct Node {

@@ -197,7 +197,7 @@ pub fn rules(addresses: &[IpAddr], only_monitors: bool) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use trilith_cluster::vms::decision::tests::id;
+    use crate::keeper::tests::id;
 
     /// The exclusion at the end of each phase. A phase has its seconds, and a letter for each
     /// server: `w` is well, `a` is apart from the other one, and `-` is silent. A phase without

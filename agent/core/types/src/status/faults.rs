@@ -50,11 +50,3 @@ impl Faults {
     }
 }
 
-#[cfg(test)]
-impl Faults {
-    /// Faults with these objects.
-    pub(crate) fn named(problems: &[&str], steps: &[&str]) -> Self {
-        let all = |objects: &[&str]| objects.iter().map(|it| problem(it, "fails".into())).collect();
-        Self { problems: all(problems), steps: all(steps), is_provisional: false }
-    }
-}

@@ -1,37 +1,13 @@
-//! Tests with statuses of newer releases, and of the decisions that follow from a status.
+//! Tests with statuses of newer releases.
 
-use std::collections::BTreeMap;
 
 use serde_json::json;
-use trilith_cluster::rollout;
-use trilith_lifecycle::health_check;
 
 use super::values::{BgpState, CephHealth, OsdState};
 use super::*;
 
-/// The parts of a status from which restarts and releases on trial are decided.
-fn decisive(status: &NodeStatus) -> (health_check::Parts, rollout::parts::Parts) {
-    (health_check::Parts::of(status, &BTreeMap::new()), rollout::parts::Parts::of(status).0)
-}
 
-/// Returns the status with all texts for people replaced.
-pub(crate) fn reworded(status: &NodeStatus) -> NodeStatus {
-    let mut status = status.clone();
-    for subject in status.subjects.values_mut() {
-        let Details { members, more, .. } = &mut subject.details;
-        members
-            .values_mut()
-            .chain(more.values_mut())
-            .for_each(|text| *text = "3 cups of tea".into());
-    }
-    status
-}
 
-fn with(subject: &str, details: Details) -> NodeStatus {
-    let mut status = SubjectStatus::waiting("", 0);
-    (status.state, status.details) = (State::Converged, details);
-    NodeStatus { subjects: [(subject.to_owned(), status)].into(), ..NodeStatus::new("1".into()) }
-}
 
 /// A newer release may write names and fields that this release does not know.
 #[test]
@@ -52,10 +28,6 @@ fn unknown_names_of_a_newer_release_are_kept_and_give_no_healthy_state() {
     assert_eq!(values.osds[0].state, Some(OsdState::Other("resting".into())));
     assert_eq!(values.ceph.as_ref().unwrap().health, CephHealth::Other("HEALTH_FINE".into()));
     assert_eq!(json!(read)["values"]["members"], details["values"]["members"]);
-    let texts = json!({"values": {}, "more": {"machines": "0 running, 0 defined", "libvirt": "1", "qemu": "1"}});
-    let newer = with("libvirt", serde_json::from_value(texts).unwrap());
-    let newer: NodeStatus = serde_json::from_value(json!(newer)).unwrap();
-    assert_eq!(decisive(&newer).1.vms, None, "texts are not read");
 }
 
 #[test]

@@ -21,10 +21,10 @@ use moves::Moving;
 use snapshots::{Operation, Results, Temporary};
 
 pub(crate) mod disks; // the work on a single disk
-pub(crate) mod moves;
+pub(crate) mod moves; // requests for moves
 pub(crate) mod snapshots; // requests for snapshots
 pub(crate) mod tasks; // tasks
-pub(crate) mod volume; // volumes // requests for moves
+pub(crate) mod volume; // volumes
 
 /// The record of a VM.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
