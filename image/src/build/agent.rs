@@ -217,6 +217,8 @@ impl Cargo {
         command.env("CARGO_ENCODED_RUSTFLAGS", flags.join("\u{1f}"));
         command.env("CARGO_HOME", &self.home).env("CARGO_TARGET_DIR", target);
         command.env("CARGO_TERM_COLOR", "never");
+        // As in `.cargo/config.toml`, which is not among the sources that `trilith` carries.
+        command.env("AWS_LC_SYS_NO_JITTER_ENTROPY", "1");
         if place.is_cross() {
             cross::extend_cargo(&mut command);
         } else {

@@ -127,25 +127,29 @@ fn load(
     combine(name, &read(chain, stored)?, &read(key, stored)?)
 }
 
-/// Whether the key is RSA with at most 4096 bits, P-256 or P-384. Browsers accept neither Ed25519
-/// nor P-521 in the certificate of a server, and release 0.3 cannot load a longer RSA key.
-fn is_supported(key: &dyn SigningKey) -> bool {
-    /// The size of a public RSA key of 4096 bits in DER, with the largest exponent.
-    const MAX_PUBLIC_KEY_BYTES: usize = 552;
-    let schemes = [
-        SignatureScheme::RSA_PSS_SHA256,
-        SignatureScheme::ECDSA_NISTP256_SHA256,
-        SignatureScheme::ECDSA_NISTP384_SHA384,
-    ];
-    key.choose_scheme(&schemes).is_some()
-        && key.public_key().is_some_and(|public| public.len() <= MAX_PUBLIC_KEY_BYTES)
+
+/// Whether the key is RSA with 2048, 3072 or 4096 bits, P-256 or P-384. Browsers accept neither
+/// Ed25519 nor P-521 in the certificate of a server. Release 0.3 loads no other RSA key, and no
+/// key on a curve whose file lacks the public point.
+fn is_supported(key: &dyn SigningKey, file: &PrivateKeyDer<'_>) -> bool {
+    /// The sizes in DER of public RSA keys with these bits and the usual exponent, 65537.
+    const RSA_BYTES: [usize; 3] = [294, 422, 550];
+    /// The size of one coordinate on P-256. A public key in DER ends with its point.
+    const COORDINATE_BYTES: usize = 32;
+    let Some(public) = key.public_key() else { return false };
+    if key.choose_scheme(&[SignatureScheme::RSA_PSS_SHA256]).is_some() {
+        return RSA_BYTES.contains(&public.len());
+    }
+    let curves = [SignatureScheme::ECDSA_NISTP256_SHA256, SignatureScheme::ECDSA_NISTP384_SHA384];
+    key.choose_scheme(&curves).is_some()
+        && file.secret_der().windows(COORDINATE_BYTES).any(|part| public.ends_with(part))
 }
 
 fn combine(name: &str, chain: &[u8], key: &[u8]) -> Result<(Secret, Certificate)> {
     let (mut all, key) = (certificates(chain)?, private_key(key)?);
     let signer = rustls::crypto::aws_lc_rs::sign::any_supported_type(&key).ok();
-    let Some(signer) = signer.filter(|it| is_supported(it.as_ref())) else {
-        bail!("the key has an unsupported type: use RSA with 2048 to 4096 bits, P-256 or P-384");
+    let Some(signer) = signer.filter(|it| is_supported(it.as_ref(), &key)) else {
+        bail!("the key has an unsupported type: use RSA with 2048, 3072 or 4096 bits, P-256 or P-384");
     };
     let has_key = |it: &&Parsed| {
         CertifiedKey::new(vec![it.1.clone()], Arc::clone(&signer)).keys_match().is_ok()

@@ -26,16 +26,15 @@ use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use hyper::StatusCode;
 use trilith_cluster::apply::coordinators::{Coordinators, describe, steps};
-use trilith_cluster::apply::{
-    Alive, Configuration, Difference, Stage, refusals, staged_bgp_password, stages,
-};
+use trilith_cluster::apply::{Alive, Configuration, Difference, Stage, refusals, staged_bgp_password, stages};
 use trilith_config::cluster_file::{Config, Node};
 use trilith_config::secrets::Secret;
 use trilith_protocol::configuration::{KEEP, Keep, Offer};
 use trilith_types::names::NodeId;
+use trilith_cluster::rollout::oldest;
 
 use crate::cluster::{Access, Cluster, ClusterFile, Unlocked, config};
-use crate::exit::{self, Exit};
+use crate::exit::{Exit, self};
 use crate::progress::Progress;
 use crate::remote::node::agent::Refusal;
 use install::NewServers;
@@ -227,6 +226,9 @@ impl<'a> Change<'a> {
                 away.iter().map(|(id, why)| format!("node {id}: {why}")).collect();
             bail!("no node answers:\n  {}", all.join("\n  "));
         };
+        oldest::check_nodes(present.iter().filter_map(|(id, node)| {
+            Some((&node.config.node(*id)?.name, node.configuration.format))
+        }))?;
         let alive: Alive<'_> = present.iter().map(|(id, node)| (*id, &node.status)).collect();
         let described = describe(&before, after, &alive);
         let differences: BTreeMap<NodeId, Difference> = present

@@ -9,6 +9,9 @@
 //! From the moment at which [`Fence::storage`] is set, no protected VM of the fenced boot can send
 //! a frame or write to a disk. Only then does [`super::vms::decision`] count these VMs as ended.
 //!
+//! VMs hold no lease if there is one coordinator, or if fencing is off. Only a person can fence
+//! their node, and the only proof for the network is then that person's word that it is off.
+//!
 //! # Timeline
 //!
 //! 1. Most coordinators miss the node, and a VM waits for it. Its BMC or its PDUs report it as off;
@@ -31,8 +34,8 @@
 //!   node: its kernel ends the lease ([`trilith_protocol::keeper`]), and the OSDs enforce the blocklist.
 //! - A fence names one boot, and Ceph blocks the node until another boot reports or a new node
 //!   needs the addresses. If entries are missing from the blocklist, step 3 is repeated.
-//! - Each step is recorded, and can be repeated by another controller. A step is carried out only
-//!   if the record has not changed since it was read.
+//! - Each step is recorded, and can be repeated by another controller. The record is checked just
+//!   before each command. A late command of a former controller is corrected in a later round.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;

@@ -42,7 +42,8 @@
 //! - A boot undoes no refusal, because a refusal is reported only after its fence is on the disk
 //!   ([`Status::lasting`]).
 //! - Majorities of different lists of coordinators need not overlap. So a coordinator neither votes
-//!   for a node with another list, nor reports that node's lease as over.
+//!   for a node with another list, nor reports that node's lease as over. It forgets such a list
+//!   when it restarts, so `trilith apply` changes the list by one coordinator at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -29,7 +29,7 @@ pub(super) fn recipient(text: &str) -> anyhow::Result<Box<dyn Recipient>> {
 fn no_ssh_recipient(text: &str, error: &ParseRecipientKeyError) -> String {
     let reason = match error {
         ParseRecipientKeyError::RsaModulusTooSmall => "has fewer than 2048 bits",
-        ParseRecipientKeyError::RsaModulusTooLarge => "has more than 4096 bits",
+        ParseRecipientKeyError::RsaModulusTooLarge => "has more than 8192 bits",
         _ => "is not a whole SSH key",
     };
     format!("{text:?} {reason}: use another SSH key, or {NEW}")

@@ -28,6 +28,13 @@ pub struct TooOld {
     pub nodes: Vec<NodeName>,
 }
 
+/// Refuses the nodes whose newest record format shows that they are too old.
+pub fn check_nodes<'a>(formats: impl IntoIterator<Item = (&'a NodeName, u16)>) -> Result<(), TooOld> {
+    let old = formats.into_iter().filter(|(_, format)| *format < FORMAT);
+    let nodes: Vec<NodeName> = old.map(|(name, _)| name.clone()).collect();
+    if nodes.is_empty() { Ok(()) } else { Err(TooOld { nodes }) }
+}
+
 /// The versions that nodes run or ran last, each with its nodes that answer. One of them can give the format for all.
 pub fn nodes_to_ask(view: &View) -> BTreeMap<&Version, Vec<NodeId>> {
     let mut versions: BTreeMap<&Version, Vec<NodeId>> = BTreeMap::new();
@@ -43,19 +50,16 @@ pub fn nodes_to_ask(view: &View) -> BTreeMap<&Version, Vec<NodeId>> {
 
 /// Checks that no node is too old. `formats` has the newest record format of each version, and 0 if it reports none.
 ///
-/// Nodes that are silent, or that the rollout leaves out, count as well: they would later run beside the new release.
+/// Nodes that are silent, or that the rollout leaves out, count as well if `formats` has their version: they would
+/// later run beside the new release.
 ///
 /// # Errors
 /// A node runs a version that `formats` shows to be older than the oldest supported release.
 pub fn check(view: &View, formats: &BTreeMap<Version, u16>) -> Result<(), TooOld> {
-    let mut nodes = Vec::new();
-    for member in view.nodes.values() {
-        let format = member.report.as_ref().and_then(|report| formats.get(&report.running));
-        if format.is_some_and(|format| *format < FORMAT) {
-            nodes.push(member.name.clone());
-        }
-    }
-    if nodes.is_empty() { Ok(()) } else { Err(TooOld { nodes }) }
+    check_nodes(view.nodes.values().filter_map(|member| {
+        let format = formats.get(&member.report.as_ref()?.running)?;
+        Some((&member.name, *format))
+    }))
 }
 
 #[cfg(test)]

@@ -147,7 +147,7 @@ fn add_version(settings: &Value, scalars: &mut [Scalar], lines: &[Vec<char>]) {
     scalar.repair = Some(format!("version: {version}{separator}{key}"));
 }
 
-/// The characters of a scalar in its line.
+/// The characters of a scalar in its line. The span of a quoted one can include the blanks after it.
 fn extent(line: &[char], span: Span) -> Option<std::ops::Range<usize>> {
     let start = span.start.col();
     let end = match line.get(start)? {
