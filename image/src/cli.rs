@@ -118,7 +118,7 @@ pub(crate) fn run(args: Args) -> anyhow::Result<Exit> {
         Command::Apply(options) => apply::run(&options),
         Command::Backup(command) => backup::run(&command),
         Command::Build(options) => build::run(options),
-        Command::CheckUki(options) => options.run(),
+        Command::CheckUki(options) => build::check_uki(&options),
         Command::Config(command) => config::run(command),
         Command::Completions(options) => completions::run(&options),
         Command::Cluster(command) => cluster::run(command),

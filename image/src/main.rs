@@ -1,16 +1,13 @@
 //! `trilith`, the operator's tool.
 
-mod build; // from the sources to an image
+mod build; // the image builder, if this program has it
 mod cli; // the command tree
 mod cluster; // cluster file, secrets, node bundles, certificates
 mod completions; // shell completions and man pages
-mod exec; // runs other programs
-mod exit; // exit codes and error output
 #[cfg(test)]
 mod manual; // the generated pages of the manual
 mod media; // starts servers from boot media and from the network
 mod output; // files that commands write for the operator
-mod progress; // progress of long work, on standard error
 mod release; // from an image to a signed release
 mod remote; // inspects and upgrades running nodes
 mod terminal; // control-C and hidden input
@@ -18,6 +15,8 @@ mod uefi; // headers of UEFI programs
 mod words; // the fixed words that options take
 
 use std::process::ExitCode;
+
+use trilith_common::{exec, exit, progress};
 
 fn main() -> ExitCode {
     completions::answer();

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 use clap::Args;
+use trilith_common::tools::Tools;
 use trilith_lifecycle::packages::Packages;
 use trilith_types::version::Version;
 
@@ -19,7 +20,6 @@ use self::changelog::Changelog;
 use self::report::Report;
 use self::sources::Source;
 use super::{RELEASES, package_list};
-use crate::build::Tools;
 use crate::cluster::{Access, Cluster, ClusterOption, config};
 use crate::exit::{self, Exit};
 use crate::progress::Progress;

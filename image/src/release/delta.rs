@@ -18,7 +18,7 @@ use std::thread;
 use anyhow::{Context as _, Result, anyhow, ensure};
 use aws_lc_rs::digest::{SHA256, digest};
 use trilith_lifecycle::release::{Inside, PIECE, Piece, REFERENCE, WINDOW};
-use trilith_types::names;
+use trilith_types::names::{self, hex};
 use zstd::stream::raw::CParameter;
 use zstd::stream::read::Decoder;
 use zstd::stream::write::Encoder;
@@ -28,7 +28,6 @@ mod stretches; // divides the new part into the ranges of the pieces
 #[cfg(test)]
 mod tests;
 
-use crate::build::hex;
 pub(super) use kernel::Kernel;
 use stretches::Stretch;
 

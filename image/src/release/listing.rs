@@ -8,12 +8,11 @@ use anyhow::{Context as _, Result, ensure};
 use tough::schema::Target;
 use trilith_lifecycle::release::{Manifest, Part};
 use trilith_lifecycle::update::source::{File, Listing, TIMESTAMP};
-use trilith_types::names::Sha256;
+use trilith_types::names::{Sha256, hex};
 use trilith_types::version::Version;
 
 use super::repository::DESCRIPTIONS;
 use super::{channel, files};
-use crate::build::hex;
 
 /// Lists the metadata, all manifests and the downloads of a release, after verifying the signatures. Chunks are left out: they
 /// are as large as the whole files, and save nothing on the cluster's own network. The descriptions of this release and of

@@ -6,13 +6,16 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::ValueEnum as _;
+use trilith_common::builds::{Origin, Variant};
+use trilith_common::debian::Debian;
+use trilith_common::folders::remove;
+use trilith_common::kernel::Kernel;
 use trilith_lifecycle::packages::Packages;
 use trilith_lifecycle::release::description::Description;
 use trilith_lifecycle::versions::Major;
 use trilith_types::names::RootHash;
 use trilith_types::version::Version;
 
-use crate::build::{Debian, Kernel, Origin, Variant, remove};
 use crate::output::write_served;
 
 /// Reads the list of this version, and parses it.

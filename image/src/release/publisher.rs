@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::{Result, ensure};
+use trilith_common::builds::complete_in;
 use trilith_config::cluster_file::Update;
 use trilith_types::names::{Channel, RootHash};
 use trilith_types::version::Version;
@@ -13,7 +14,6 @@ use super::keys::{self, tuf};
 use super::repository::{Lifetimes, Repository};
 use super::source::Source;
 use super::{block_on, work};
-use crate::build::complete_in;
 use crate::cluster::vault::Unlock;
 use crate::exit;
 

@@ -18,14 +18,13 @@ use tough::schema::{
     Hashes, KeyHolder, Metafile, Role, RoleType, Root, Signed, Snapshot, Target, Targets, Timestamp,
 };
 use trilith_lifecycle::release::Manifest;
-use trilith_types::names::{Channel, sha256_bytes};
+use trilith_types::names::{Channel, hex, sha256_bytes};
 use trilith_types::version::Version;
 
 use super::keys::store::Online;
 use super::keys::tuf::{Roots, SPECIFICATION, days_from_now, signers};
 use super::store::Store;
 use super::{channel, files};
-use crate::build::hex;
 use crate::output::write_served;
 
 /// The key in the metadata of a release's manifest with the fingerprint of its build

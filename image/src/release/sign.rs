@@ -9,12 +9,12 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, bail};
 use gpt::GptConfig;
 use nix::sys::memfd::{MFdFlags, memfd_create};
+use trilith_common::tools::Tools;
 use trilith_config::secrets::Secret;
 use trilith_types::architecture::Architecture;
 use trilith_types::names::RootHash;
 
 use super::keys::Enrollment;
-use crate::build::Tools;
 use crate::cluster::KeyPair;
 use crate::{exec, uefi};
 

@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use aws_lc_rs::digest::{Context, SHA256};
-use trilith_types::names::RootHash;
+use trilith_common::builds::{SUMS, root_hash};
+use trilith_types::names::{RootHash, hex};
 use trilith_types::version::Version;
 
 use super::files;
-use crate::build::{SUMS, hex, root_hash};
 
 /// The files of one build.
 pub(super) struct Source {

@@ -9,10 +9,9 @@ use anyhow::{Context as _, Result};
 use tough::TargetName;
 use tough::schema::{Hashes, Target};
 use trilith_lifecycle::release::Download;
-use trilith_types::names::Sha256;
+use trilith_types::names::{Sha256, hex};
 
 use super::files;
-use crate::build::hex;
 
 /// The targets of a release under construction.
 pub(super) struct Store {

@@ -5,9 +5,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
+use trilith_common::folders::remove;
 use trilith_lifecycle::release::{Chunks, Delta, Download, Manifest, Part, Seed, WINDOW, formats};
 use trilith_types::architecture::Architecture;
-use trilith_types::names::{Channel, Sha256};
+use trilith_types::names::{Channel, Sha256, hex};
 use trilith_types::version::Version;
 use zstd::stream::raw::CParameter;
 
@@ -18,7 +19,6 @@ use super::sign::Bench;
 use super::source::Source;
 use super::store::Store;
 use super::{block_on, delta, files};
-use crate::build::{hex, remove};
 use crate::progress::Progress;
 
 /// Number of earlier releases to create deltas from, unless the operator chooses another.

@@ -14,13 +14,12 @@ use trilith_cluster::vms::Image;
 use trilith_cluster::vms::api::ImageList;
 use trilith_cluster::vms::file::ImageEntry;
 use trilith_node::diagnosis::table;
-use trilith_types::names::{BadValue, ImageName, size};
+use trilith_types::names::{BadValue, ImageName, hex, size};
 
 pub(super) use self::send::Digest;
 use super::api::{Api, Reach, is_missing, time};
 use super::pool;
 use super::show::{self, Output, print};
-use crate::build::hex;
 use crate::cluster::config;
 use crate::exit::{self, Exit};
 use crate::progress::Progress;

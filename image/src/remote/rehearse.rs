@@ -12,9 +12,10 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
+use trilith_common::folders::{remove, target};
 use trilith_types::version::Version;
 
-use crate::build::{self, target};
+use crate::build;
 use crate::cluster::{Cluster, ClusterOption};
 use crate::exec;
 use crate::exit::{self, Exit};
@@ -68,6 +69,7 @@ const TOOLS: &str = "TRILITH_TOOLS";
 
 /// Runs the command.
 pub(crate) fn run(options: &Options) -> Result<Exit> {
+    build::ensure_present()?;
     let words = [&options.from, &options.to];
     let (file, [from, to]) = match options.cluster.with(words, options.one_more.as_ref()) {
         Ok(given) => given,
@@ -95,7 +97,7 @@ pub(super) fn passes(file: &Path, [from, to]: [&Version; 2], folders: &[PathBuf]
     let (from, to) = (Image::find(from.as_str(), folders)?, Image::find(to.as_str(), folders)?);
     let status = command(file, &from, &to)?.status();
     // A timer would otherwise leave an unpacked root of each release.
-    build::remove(&target()?.join(UNPACKED))?;
+    remove(&target()?.join(UNPACKED))?;
     Ok(status.with_context(|| format!("cannot start {PROGRAM}"))?.success())
 }
 

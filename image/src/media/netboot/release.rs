@@ -7,12 +7,12 @@ use anyhow::{Context as _, Result, ensure};
 use object::read::pe::PeFile64;
 use object::{Object as _, ObjectSection as _};
 use tempfile::TempDir;
+use trilith_common::builds::root_hash;
 use trilith_lifecycle::netboot::{Manifest, SERVER, path};
 use trilith_types::names::Sha256;
 use trilith_types::version::Version;
 
 use super::signed::{self, Signed};
-use crate::build::root_hash;
 
 /// A release to boot from the network.
 pub(crate) struct Release {

@@ -10,11 +10,10 @@ use tempfile::TempDir;
 use tough::schema::Hashes;
 use tough::{ExpirationEnforcement, IntoVec as _, Repository, RepositoryLoader, TargetName};
 use trilith_lifecycle::release::{Manifest, Part};
-use trilith_types::names;
+use trilith_types::names::{self, hex};
 use trilith_types::version::Version;
 use url::Url;
 
-use crate::build::hex;
 use crate::release::block_on;
 
 /// The files of a signed release.

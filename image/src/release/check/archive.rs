@@ -9,10 +9,13 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use tempfile::TempDir;
+use trilith_common::builds::Variant;
+use trilith_common::debian::Debian;
+use trilith_common::sources::KEYRING;
+use trilith_common::tools::Tools;
 use trilith_types::architecture::Architecture;
 
 use super::sources::{Index, Offer};
-use crate::build::{Debian, KEYRING, Tools, Variant};
 use crate::exec;
 
 /// The folder in which apt may write after it has given up root.

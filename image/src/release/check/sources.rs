@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, HashMap};
 
 use clap::ValueEnum as _;
 use serde::Serialize;
+use trilith_common::debian::{Debian, JDK, JRE, OMITS, ZOOKEEPER};
 use trilith_lifecycle::packages::{Packages, compare as order};
 
-use crate::build::{Debian, JDK, JRE, OMITS, ZOOKEEPER};
 use crate::release::package_list::is_backport;
 
 /// The most bytes that are downloaded in search of one changelog.

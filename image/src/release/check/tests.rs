@@ -1,8 +1,8 @@
 use serde_json::{Value, json};
+use trilith_common::debian::Debian;
 
 use super::sources::Index;
 use super::*;
-use crate::build::Debian;
 
 /// An index. Each package is `NAME VERSION SIZE [SOURCE]`.
 fn index(suite: &str, packages: &[&str]) -> Index {

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use anyhow::{Context as _, anyhow};
 use clap::Args;
 use tough::schema::RoleType;
-use trilith_types::names::sha256_hex;
+use trilith_types::names::{hex, sha256_hex};
 
 use super::Folders;
 use super::tuf::Roots;
@@ -35,7 +35,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<Exit> {
     for role in [RoleType::Root, RoleType::Targets, RoleType::Snapshot, RoleType::Timestamp] {
         let keys = roots.newest.roles.get(&role).context("the newest root lacks a role")?;
         for id in &keys.keyids {
-            writeln!(text, "{role}: key {}", crate::build::hex(id))?;
+            writeln!(text, "{role}: key {}", hex(id))?;
         }
     }
     let (version, expires) = (roots.newest.version, roots.newest.expires);

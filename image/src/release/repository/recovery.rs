@@ -1,10 +1,9 @@
 //! Replaces a lost folder of releases by the part of it that a coordinator has.
 
 use anyhow::{Context as _, Result, ensure};
-use trilith_types::names::sha256_bytes;
+use trilith_types::names::{hex, sha256_bytes};
 
 use super::{DESCRIPTIONS, Published, Repository, put};
-use crate::build::hex;
 use crate::release::files;
 
 impl Repository {

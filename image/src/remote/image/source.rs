@@ -12,11 +12,11 @@ use aws_lc_rs::digest::{Context as Hasher, SHA256, SHA512};
 use clap::Args;
 use hyper::body::{Body, Bytes, Frame, SizeHint};
 use reqwest::Client;
+use trilith_types::names::hex;
 use url::Url;
 
 use super::disk::Beside;
 use super::part::{NO_ROOM, Part, Scratch};
-use crate::build::hex;
 use crate::output::large::{Large, interruptible};
 use crate::progress::{self, Progress};
 use crate::release::block_on;

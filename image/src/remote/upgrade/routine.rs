@@ -11,6 +11,8 @@ use anyhow::{Context as _, Result, ensure};
 use clap::{Args, value_parser};
 use trilith_cluster::rollout::View;
 use trilith_cluster::rollout::command::Command;
+use trilith_common::builds::{Successor, complete_in};
+use trilith_common::folders::{remove, target};
 use trilith_config::cluster_file::Update;
 use trilith_config::operators::{self, Right};
 use trilith_config::secrets::Secret;
@@ -23,7 +25,7 @@ use trilith_types::version::Version;
 use self::plan::{Course, Facts};
 use super::upload::{Upload, recover};
 use super::{Options, Shown, Way};
-use crate::build::{self, Successor};
+use crate::build;
 use crate::cluster::{Cluster, config, operator};
 use crate::exit::{self, Exit};
 use crate::output::{first_certificate, write_public};
@@ -87,6 +89,7 @@ pub(super) fn run(
     wanted: Option<&Version>,
     without: &BTreeSet<NodeId>,
 ) -> Result<Exit> {
+    build::ensure_present()?;
     let update = cluster.config.settings.update.as_ref().context(
         "the cluster file has no `update`: create keys with `trilith keys init`, add it, and run `trilith apply` (see docs/guides/releases.md)",
     )?;
@@ -109,14 +112,8 @@ pub(super) fn run(
     let facts =
         Facts { view: &view, without, channel: &update.channel, published: publisher.releases() };
     let course = facts.course(wanted)?;
-    let routine = Routine {
-        options: &options.routine,
-        file,
-        releases,
-        target: build::target()?,
-        publisher,
-        facts,
-    };
+    let routine =
+        Routine { options: &options.routine, file, releases, target: target()?, publisher, facts };
     let (mut fixes, mut shown) = (None, Shown::new());
     let started = routine.prepare(&way, course, &mut fixes).and_then(|outcome| {
         start(&mut way, (update, releases), &outcome, without.clone(), &mut shown).map(|()| outcome)
@@ -281,7 +278,7 @@ impl Routine<'_> {
             Course::Check(base) => self.update(base, fixes)?,
         };
         // After a run that was interrupted at its very end, a published build is left as well.
-        build::remove(&self.target.join(BUILDS))?;
+        remove(&self.target.join(BUILDS))?;
         if let Some(keep) = self.options.keep {
             self.facts.published = self.publisher.releases();
             let mut surplus = self.facts.surplus(keep.into());
@@ -326,7 +323,7 @@ impl Routine<'_> {
         let newest = self.facts.newest()?;
         let today = jiff::Timestamp::now().strftime("%Y.%m.%d").to_string();
         let interrupted =
-            build::complete_in(&self.target.join(BUILDS)).pop_last().filter(|it| *it > newest);
+            complete_in(&self.target.join(BUILDS)).pop_last().filter(|it| *it > newest);
         let version = interrupted.map_or_else(|| plan::next_version(&newest, &today), Ok)?;
         let successor = self.successor(&base, version.clone())?;
         ensure!(
@@ -406,10 +403,10 @@ impl Routine<'_> {
 /// inputs are unchanged.
 fn make(successor: Successor) -> Result<()> {
     let Successor { output, version, .. } = &successor;
-    let is_current = build::complete_in(output).contains(version)
-        && !check(output, version, None)?.is_outdated();
+    let is_current =
+        complete_in(output).contains(version) && !check(output, version, None)?.is_outdated();
     if !is_current {
-        build::remove(output)?;
+        remove(output)?;
     }
     if build::run(Successor { refresh: !is_current, ..successor }.into())? == Exit::OverBudget {
         exit::note(

@@ -7,10 +7,10 @@ use std::time::SystemTime;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use aws_lc_rs::digest::{self, Algorithm, Context};
+use trilith_types::names::hex;
 
 use super::model::{Drive, Form};
 use super::{is_descriptor, text};
-use crate::build::hex;
 use crate::progress::Progress;
 use crate::remote::image::disk::{Beside, Disk, archive, raw};
 use crate::remote::image::part::{DAMAGED, Part, Scratch};

@@ -10,9 +10,9 @@ use anyhow::{Result, bail};
 use aws_lc_rs::digest::{SHA256, digest};
 use md5::{Digest as _, Md5};
 use trilith_cluster::vms::pools::Pool;
+use trilith_types::names::hex;
 
 use super::{OVF, VMX, seal, vma};
-use crate::build::hex;
 use crate::progress::Progress;
 use crate::remote::image::part::Scratch;
 use crate::remote::vm::import::folder::{self, Stamp};

@@ -1,21 +1,20 @@
 //! Creates the files beside the image (compressed download, package list, SBOM, checksums) and checks their size
 //! budgets.
 
-use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use trilith_common::builds::{SUMS, root_hash};
 use trilith_lifecycle::release::description::Description;
-use trilith_types::version::Version;
 
 use super::debian::Debian;
 use super::disk::Parts;
 use super::packages::Packages;
 use super::place::{self, Place};
 use super::tools::Tools;
-use super::{disk, sbom, sizes};
+use super::{sbom, sizes};
 use crate::exec;
 use crate::progress::Progress;
 
@@ -85,22 +84,9 @@ impl Artifacts {
     }
 }
 
-/// Returns the versions of the complete builds in a folder.
-pub(crate) fn complete_in(folder: &Path) -> BTreeSet<Version> {
-    let version = |entry: fs::DirEntry| {
-        Version::of_label(entry.file_name().to_str()?.strip_prefix('.')?.strip_suffix(".key")?)
-    };
-    let entries = fs::read_dir(folder).into_iter().flatten().filter_map(Result::ok);
-    let boots = |it: &Version| folder.join(format!("{}.{SUMS}", it.label())).is_file();
-    entries.filter_map(version).filter(boots).collect()
-}
-
 /// The name endings of all files of a build.
 const ENDINGS: &[&str] =
     &["raw", "raw.zst", "efi", "root", "verity", "roothash", "packages.txt", "spdx.json", SUMS];
-
-/// The file with the SHA-256 digests of the other files, in the format of `sha256sum`. It is written last.
-pub(crate) const SUMS: &str = "SHA256SUMS";
 
 /// Creates all files that are derived from the image.
 pub(crate) fn complete(
@@ -114,7 +100,7 @@ pub(crate) fn complete(
     let description = describe(parts)?;
     place::write(&artifacts.path("packages.txt"), &description.packages)?;
     place::write(&artifacts.path("spdx.json"), &description.sbom)?;
-    let hash = disk::root_hash(&artifacts.path("efi"))?;
+    let hash = root_hash(&artifacts.path("efi"))?;
     place::write(&artifacts.path("roothash"), &format!("{hash}\n"))?;
     progress.step("compressed download");
     let mut command = tools.command("zstd");
@@ -197,6 +183,9 @@ fn mib(bytes: u64) -> String {
 
 #[cfg(test)]
 mod tests {
+    use trilith_common::builds::complete_in;
+    use trilith_types::version::Version;
+
     use super::*;
 
     #[test]

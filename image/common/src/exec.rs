@@ -19,7 +19,7 @@ const TAIL: usize = 25;
 ///
 /// # Errors
 /// The program cannot be started or fails. The error has the command and the end of the log.
-pub(crate) fn run(command: &mut Command, log: &Path, shown: &[&str]) -> Result<()> {
+pub fn run(command: &mut Command, log: &Path, shown: &[&str]) -> Result<()> {
     let name = line(command);
     if let Some(folder) = log.parent() {
         fs::create_dir_all(folder)
@@ -43,7 +43,7 @@ pub(crate) fn run(command: &mut Command, log: &Path, shown: &[&str]) -> Result<(
 ///
 /// # Errors
 /// The program cannot be started, fails, or writes output that is not UTF-8.
-pub(crate) fn output(command: &mut Command) -> Result<String> {
+pub fn output(command: &mut Command) -> Result<String> {
     let name = line(command);
     let output =
         command.stdin(Stdio::null()).output().with_context(|| format!("cannot start {name}"))?;
@@ -55,7 +55,7 @@ pub(crate) fn output(command: &mut Command) -> Result<String> {
 
 /// Replaces this program by another one, which keeps the terminal and determines the exit code. Returns only if that
 /// fails.
-pub(crate) fn become_program(command: &mut Command) -> Error {
+pub fn become_program(command: &mut Command) -> Error {
     let name = line(command);
     Error::new(command.exec()).context(format!("cannot start {name}"))
 }
@@ -97,7 +97,7 @@ fn line(command: &Command) -> String {
 }
 
 /// Quotes a word for a shell if necessary.
-pub(crate) fn quoted(word: &OsStr) -> String {
+pub fn quoted(word: &OsStr) -> String {
     let text = word.to_string_lossy();
     let plain = |c: char| c.is_alphanumeric() || "/._-+:@%,=".contains(c);
     if !text.is_empty() && text.chars().all(plain) {

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail, ensure};
 
 use super::cross;
-use super::debian::{Debian, ZOOKEEPER};
+use super::debian::{Debian, JDK, JRE, OMITS, ZOOKEEPER};
 use super::kernel::Kernel;
 use super::key::Key;
 use super::mkosi;
@@ -16,14 +16,9 @@ use super::other_ceph::{self, OtherCeph};
 use super::place::{self, Place};
 use super::sbom::{self, Package};
 use super::site::Site;
-use super::tools::{JDK, Tools};
+use super::tools::{Tools, version_of};
 use crate::exec;
 use crate::progress::Progress;
-
-/// The package with the Java of ZooKeeper. It has the version of the [`JDK`] from which it is made.
-pub(crate) const JRE: &str = "trilith-jre";
-/// The empty package that provides those that are left out.
-pub(crate) const OMITS: &str = "trilith-omits";
 
 /// The major version of ZooKeeper that Trilith is made for.
 const ZOOKEEPER_MAJOR: &str = "3.9";
@@ -229,7 +224,7 @@ fn own_packages(place: &Place, tools: &Tools, debian: Debian) -> Result<PathBuf>
     pack(
         place,
         tools,
-        (&jre, &tools.version_of(JDK)?),
+        (&jre, &version_of(tools, JDK)?),
         provides,
         "Java for ZooKeeper, nothing else",
     )?;

@@ -5,18 +5,18 @@ use std::process::Command;
 
 use anyhow::{Result, bail};
 
-use super::debian::Debian;
+use crate::debian::Debian;
 use crate::exec;
 
 /// The Debian release of the tools tree. Programs that are compiled there also run on later releases.
-pub(crate) const RELEASE: &str = Debian::Trixie.suite();
+pub const RELEASE: &str = Debian::Trixie.suite();
 
 /// The keys of Debian's archive, in the tools tree.
-pub(crate) const KEYRING: &str = "/usr/share/keyrings/debian-archive-keyring.gpg";
+pub const KEYRING: &str = "/usr/share/keyrings/debian-archive-keyring.gpg";
 
 /// Returns the sources for `--mirror URL`, as arguments for mmdebstrap: the release, its updates, and the security
 /// archive. Mirrors have the latter beside the main archive, under the same name with `-security`.
-pub(crate) fn one_line(mirror: &str) -> [String; 3] {
+pub fn one_line(mirror: &str) -> [String; 3] {
     let mirror = mirror.trim_end_matches('/');
     [
         format!("deb {mirror} {RELEASE} main"),
@@ -26,7 +26,7 @@ pub(crate) fn one_line(mirror: &str) -> [String; 3] {
 }
 
 /// Adds Debian's backports to the tools tree's sources. They are in the same archive as the release.
-pub(crate) fn with_backports(list: &str) -> String {
+pub fn with_backports(list: &str) -> String {
     let (release, backports) = (format!(" {RELEASE} "), format!(" {RELEASE}-backports "));
     let lines = list.lines().filter(|line| line.contains(&release));
     let added: Vec<_> = lines.map(|line| line.replace(&release, &backports)).collect();
@@ -35,7 +35,7 @@ pub(crate) fn with_backports(list: &str) -> String {
 
 /// Whether the apt of this computer refuses expired indexes, as it does by default. Its owner switches that off for a mirror that
 /// keeps one state of Debian's testing.
-pub(crate) fn checks_expiry() -> Result<bool> {
+pub fn checks_expiry() -> Result<bool> {
     let question = ["shell", "CHECK", "Acquire::Check-Valid-Until/b"];
     Ok(exec::output(Command::new("apt-config").args(question))?.trim() != "CHECK='false'")
 }
@@ -47,7 +47,7 @@ pub(crate) fn checks_expiry() -> Result<bool> {
 ///
 /// # Errors
 /// A line is not `deb URL SUITE COMPONENT…`, or there is no line.
-pub(crate) fn deb822(list: &str, point_release: bool, checks_expiry: bool) -> Result<String> {
+pub fn deb822(list: &str, point_release: bool, checks_expiry: bool) -> Result<String> {
     let lines =
         list.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
     let mut stanzas = Vec::new();

@@ -3,12 +3,12 @@
 use anyhow::{Result, ensure};
 use trilith_types::architecture::Architecture;
 
-use super::debian::Debian;
-use super::sources::RELEASE;
+use crate::debian::Debian;
+use crate::sources::RELEASE;
 
 /// The archive that the kernel and its firmware come from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub(crate) enum Kernel {
+pub enum Kernel {
     /// The kernel of Debian's release.
     Stable,
     /// The newest kernel and firmware of Debian 13's backports, for newer hardware.
@@ -20,7 +20,7 @@ impl Kernel {
     ///
     /// # Errors
     /// It does not.
-    pub(crate) fn check(self, debian: Debian, point_release: bool) -> Result<()> {
+    pub fn check(self, debian: Debian, point_release: bool) -> Result<()> {
         ensure!(
             self == Self::Stable || debian == Debian::Trixie,
             "Debian {} has no backports, and its own kernel is at least as new: leave out --kernel",
@@ -35,7 +35,7 @@ impl Kernel {
 
     /// Returns apt's preferences (`apt_preferences(5)`), which select kernel and firmware. Debian's backports have a low
     /// priority by default, so all other packages stay those of the release.
-    pub(crate) fn preferences(self, architecture: Architecture) -> String {
+    pub fn preferences(self, architecture: Architecture) -> String {
         match self {
             Self::Stable => String::new(),
             Self::Backports => format!(

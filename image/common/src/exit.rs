@@ -6,7 +6,7 @@ use std::process::ExitCode;
 /// The exit codes of `trilith`. Scripts rely on them: never renumber.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
-pub(crate) enum Exit {
+pub enum Exit {
     /// Success.
     Ok = 0,
     /// The command failed; standard error has the reason.
@@ -23,11 +23,11 @@ pub(crate) enum Exit {
 
 impl Exit {
     /// All exit codes.
-    pub(crate) const ALL: [Self; 6] =
+    pub const ALL: [Self; 6] =
         [Self::Ok, Self::Failed, Self::Usage, Self::BadConfig, Self::OverBudget, Self::Outdated];
 
     /// Description of the exit code in the help.
-    pub(crate) fn meaning(self) -> &'static str {
+    pub fn meaning(self) -> &'static str {
         match self {
             Self::Ok => "success",
             Self::Failed => "failure; standard error has the reason",
@@ -46,13 +46,13 @@ impl From<Exit> for ExitCode {
 }
 
 /// Prints a note to the operator that is not an error.
-pub(crate) fn note(text: &str) {
+pub fn note(text: &str) {
     // Unlike `eprintln!`, this does not panic if nobody reads standard error.
     let _closed = writeln!(std::io::stderr(), "trilith: {text}");
 }
 
 /// Reports a wrong command line that clap cannot detect.
-pub(crate) fn usage(reason: &str) -> Exit {
+pub fn usage(reason: &str) -> Exit {
     note(reason);
     Exit::Usage
 }
@@ -64,10 +64,10 @@ const SIGPIPE: u8 = 128 + 13;
 /// Standard output was closed by the program that reads it, such as `head` after enough lines.
 #[derive(Debug, thiserror::Error)]
 #[error("standard output is closed")]
-pub(crate) struct ReaderGone;
+pub struct ReaderGone;
 
 /// Prints an error with its causes, and returns the exit code.
-pub(crate) fn report(outcome: anyhow::Result<Exit>) -> ExitCode {
+pub fn report(outcome: anyhow::Result<Exit>) -> ExitCode {
     match outcome {
         Ok(exit) => exit.into(),
         Err(error) if error.is::<ReaderGone>() => SIGPIPE.into(),

@@ -8,29 +8,29 @@ const PAUSE: Duration = Duration::from_secs(3);
 
 /// The progress of a command.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Progress {
+pub struct Progress {
     start: Instant,
 }
 
 impl Progress {
     /// Starts measuring the time.
-    pub(crate) fn start() -> Self {
+    pub fn start() -> Self {
         Self { start: Instant::now() }
     }
 
     /// Prints the name of the step that begins.
-    pub(crate) fn step(&self, what: &str) {
+    pub fn step(&self, what: &str) {
         // Unlike `eprintln!`, this does not panic if nobody reads standard error, so the work can clean up.
         let _closed = writeln!(stderr(), "[{:4} s] {what}", self.start.elapsed().as_secs());
     }
 
     /// Prints that the result of an earlier run is reused.
-    pub(crate) fn kept(&self, what: &str) {
+    pub fn kept(&self, what: &str) {
         self.step(&format!("{what}: unchanged"));
     }
 
     /// Starts a step that processes `total` bytes.
-    pub(crate) fn bytes(&self, what: &'static str, total: u64) -> Bytes {
+    pub fn bytes(&self, what: &'static str, total: u64) -> Bytes {
         Bytes { progress: *self, what, total, done: 0, tenths: 0, printed: Instant::now() }
     }
 }
@@ -38,7 +38,7 @@ impl Progress {
 /// The progress of a step with a known number of bytes. Prints a line at its end, and after every 10 % if the step
 /// is slow.
 #[derive(Debug)]
-pub(crate) struct Bytes {
+pub struct Bytes {
     progress: Progress,
     what: &'static str,
     total: u64,
@@ -51,7 +51,7 @@ pub(crate) struct Bytes {
 
 impl Bytes {
     /// Adds processed bytes.
-    pub(crate) fn add(&mut self, bytes: usize) {
+    pub fn add(&mut self, bytes: usize) {
         if let Some(line) = self.line(bytes, Instant::now()) {
             self.progress.step(&line);
         }
@@ -71,7 +71,7 @@ impl Bytes {
 }
 
 /// Prints a line of another program's output below the current step.
-pub(crate) fn detail(line: &str) {
+pub fn detail(line: &str) {
     eprintln!("         {}", shorten(line));
 }
 

@@ -141,39 +141,3 @@ pub(crate) fn publish(made: &Path, parts: &Parts<'_>, output: &Path) -> Result<(
     }
     place::remove(made)
 }
-
-/// Reads the root hash from the command line in the UKI.
-///
-/// # Errors
-/// The UKI cannot be read or has no root hash. Without one it would boot any root.
-pub(crate) fn root_hash(uki: &Path) -> Result<String> {
-    let bytes = fs::read(uki).with_context(|| format!("cannot read {}", uki.display()))?;
-    find_root_hash(&bytes).with_context(|| format!("there is no root hash in {}", uki.display()))
-}
-
-fn find_root_hash(uki: &[u8]) -> Option<String> {
-    const MARK: &[u8] = b"roothash=";
-    let mut rest = uki;
-    while let Some(at) = rest.windows(MARK.len()).position(|window| window == MARK) {
-        rest = &rest[at + MARK.len()..];
-        let hash: String = rest.iter().take(64).map(|byte| char::from(*byte)).collect();
-        // The kernel and the initrd also contain the name of the parameter, without a hash after it.
-        if hash.len() == 64 && hash.bytes().all(|c| matches!(c, b'0'..=b'9' | b'a'..=b'f')) {
-            return Some(hash);
-        }
-    }
-    None
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_root_hash_is_the_one_with_digits() {
-        let hash = "0123456789abcdef".repeat(4);
-        let uki = format!("roothash=%s\0roothash=\0..roothash={hash} ro");
-        assert_eq!(find_root_hash(uki.as_bytes()), Some(hash));
-        assert_eq!(find_root_hash(b"roothash=12"), None);
-    }
-}

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result};
 use serde_json::{Value, json};
-use trilith_lifecycle::release::description::date_of_sources;
+use trilith_common::builds::SITE;
 use trilith_types::utc;
 
 use super::debian::Debian;
@@ -27,29 +27,6 @@ pub(crate) struct Inputs<'a> {
     pub(crate) npm: &'a str,
     /// Whether the image has the operator's own additions.
     pub(crate) has_site: bool,
-}
-
-/// The comments on an image without and with additions.
-const SITE: [&str; 2] = ["built without --site", "built with --site"];
-
-/// The facts in an SBOM that the next build must respect.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Origin {
-    /// The date of Trilith's sources, in seconds since 1970-01-01 UTC.
-    pub(crate) epoch: u64,
-    /// Whether the image has the operator's own additions; `None`: the SBOM of an earlier release does not show it.
-    pub(crate) has_site: Option<bool>,
-}
-
-impl Origin {
-    /// Reads an SBOM that [`spdx`] has written.
-    pub(crate) fn parse(text: &str) -> Result<Self> {
-        let document: Value = serde_json::from_str(text)?;
-        let epoch = date_of_sources(&document).context("it has no date")?;
-        let comment = &document["packages"][0]["comment"];
-        let has_site = [false, true].into_iter().find(|it| *comment == SITE[usize::from(*it)]);
-        Ok(Self { epoch, has_site })
-    }
 }
 
 /// A Debian package that is installed in the image.

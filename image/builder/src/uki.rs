@@ -22,7 +22,7 @@ const HEADER: usize = 110;
 
 /// Check the drivers in a UKI, as a build does.
 #[derive(Debug, clap::Args)]
-pub(crate) struct CheckUki {
+pub struct CheckUki {
     /// UKI of a build
     #[arg(value_name = "FILE")]
     uki: PathBuf,
@@ -34,17 +34,15 @@ pub(crate) struct CheckUki {
     tools: Option<PathBuf>,
 }
 
-impl CheckUki {
-    /// Runs the check without a build.
-    ///
-    /// # Errors
-    /// As for [`check`], or the layer or the tools tree is missing.
-    pub(crate) fn run(&self) -> Result<Exit> {
-        let layer = self.layer.canonicalize();
-        let layer = layer.with_context(|| format!("cannot read {}", self.layer.display()))?;
-        let tools = Tools::existing(self.tools.as_deref(), &layer)?;
-        check(&tools, &layer, &self.uki).map(|()| Exit::Ok)
-    }
+/// Runs the check without a build.
+///
+/// # Errors
+/// The UKI cannot be read or is not complete, or the layer or the tools tree is missing.
+pub fn check_uki(options: &CheckUki) -> Result<Exit> {
+    let layer = options.layer.canonicalize();
+    let layer = layer.with_context(|| format!("cannot read {}", options.layer.display()))?;
+    let tools = Tools::existing(options.tools.as_deref(), &layer)?;
+    check(&tools, &layer, &options.uki).map(|()| Exit::Ok)
 }
 
 /// Compares the initrd in a UKI with the package layer that it was made from.

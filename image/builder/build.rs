@@ -22,14 +22,14 @@ const TEST_DATA: [&str; 6] = [
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=build.rs");
     println!("cargo::rerun-if-env-changed=SOURCE_DATE_EPOCH");
-    let top = PathBuf::from(env::var("CARGO_MANIFEST_DIR")?).join("..");
+    let top = PathBuf::from(env::var("CARGO_MANIFEST_DIR")?).join("../..");
     let archive = PathBuf::from(env::var("OUT_DIR")?).join("sources.tar");
     if env::var("PROFILE")? != "release" {
         println!("cargo::rustc-env=TRILITH_EPOCH=");
         return Ok(fs::write(archive, "")?);
     }
     for path in SOURCES {
-        println!("cargo::rerun-if-changed=../{path}");
+        println!("cargo::rerun-if-changed=../../{path}");
     }
     // The repository may belong to another user, as in CI.
     let mut git = Command::new("git");

@@ -1,3 +1,5 @@
+use trilith_common::builds::Origin;
+
 use super::*;
 
 const STATUS: &str = "\
