@@ -5,13 +5,14 @@ use axum::extract::{FromRequest, FromRequestParts, Query, Request};
 use axum::http::request::Parts;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use serde_path_to_error::{Segment, Track};
 use trilith_cluster::vms::api::Fault;
 
 use crate::failure::Failure;
 pub(crate) use patch::Patch;
+use reader::{Places, Reader};
 
 mod patch; // merge patches
+mod reader; // the deserializer
 
 /// The reason in the fault of an unknown field.
 const UNKNOWN: &str = "there is no such field";
@@ -73,48 +74,25 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Params<T> {
 
 /// Parses JSON. All unknown fields are reported at once.
 fn parse<T: DeserializeOwned>(text: &[u8]) -> Result<T, Vec<Fault>> {
-    let value: Value = serde_json::from_slice(text)
-        .map_err(|error| vec![Fault::new("", format!("the body is not valid JSON: {error}"))])?;
-    typed(&value)
+    typed(&json(text)?)
+}
+
+fn json(text: &[u8]) -> Result<Value, Vec<Fault>> {
+    serde_json::from_slice(text)
+        .map_err(|error| vec![Fault::new("", format!("the body is not valid JSON: {error}"))])
 }
 
 fn typed<T: DeserializeOwned>(value: &Value) -> Result<T, Vec<Fault>> {
-    let (mut track, mut unknown) = (Track::new(), Vec::new());
-    let tracked = serde_path_to_error::Deserializer::new(value, &mut track);
-    let parsed = serde_ignored::deserialize(tracked, |path| unknown.push(ignored(&path)));
-    let parsed = parsed.map_err(|error: serde_json::Error| error.to_string());
-    let mut faults: Vec<Fault> =
-        unknown.into_iter().map(|place| Fault::new(place, UNKNOWN)).collect();
-    match parsed {
-        Ok(parsed) if faults.is_empty() => return Ok(parsed),
-        Ok(_) => {}
-        Err(reason) => faults.push(Fault::new(wrong(&track.path()), reason)),
-    }
-    Err(faults)
-}
-
-/// The place of an unknown field, as a JSON pointer (RFC 6901).
-fn ignored(path: &serde_ignored::Path<'_>) -> String {
-    use serde_ignored::Path;
-    match path {
-        Path::Root => String::new(),
-        Path::Seq { parent, index } => format!("{}/{index}", ignored(parent)),
-        Path::Map { parent, key } => format!("{}/{}", ignored(parent), escaped(key)),
-        Path::Some { parent }
-        | Path::NewtypeStruct { parent }
-        | Path::NewtypeVariant { parent } => ignored(parent),
+    let mut places = Places::default();
+    match T::deserialize(Reader { value, places: &mut places }) {
+        Ok(parsed) if places.unknown.is_empty() => Ok(parsed),
+        parsed => Err(faults_at(places, parsed.err())),
     }
 }
 
-/// The place of a wrong value, as a JSON pointer.
-fn wrong(path: &serde_path_to_error::Path) -> String {
-    let part = |segment: &Segment| match segment {
-        Segment::Seq { index } => format!("/{index}"),
-        Segment::Map { key } => format!("/{}", escaped(key)),
-        // The variant of an enum is the value itself.
-        Segment::Enum { .. } | Segment::Unknown => String::new(),
-    };
-    path.iter().map(part).collect()
+fn faults_at(places: Places, error: Option<serde_json::Error>) -> Vec<Fault> {
+    let unknown = places.unknown.into_iter().map(|place| Fault::new(place, UNKNOWN));
+    unknown.chain(error.map(|error| Fault::new(places.current, error.to_string()))).collect()
 }
 
 fn escaped(key: &str) -> String {
@@ -123,6 +101,9 @@ fn escaped(key: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
+    use serde::Deserialize;
     use trilith_cluster::vms::api::CreateVms;
 
     use super::*;
@@ -158,5 +139,46 @@ mod tests {
         let text = r#"{"names": ["web01"], "spec": {"memory": "4GiB"}}"#;
         assert_eq!(faults(text), [("/spec/memory".to_owned(), None)]);
         assert_eq!(faults("{"), [(String::new(), None)]);
+    }
+
+    #[derive(Debug, PartialEq, Deserialize)]
+    #[serde(rename_all = "lowercase")]
+    enum Shape {
+        Unit,
+        Newtype(Option<u8>),
+        Tuple(u8, bool),
+        Struct { by_number: BTreeMap<u8, Vec<String>> },
+    }
+
+    #[test]
+    fn values_and_messages_are_those_of_serde_json() {
+        let cases = [
+            (r#""unit""#, ""),
+            (r#""other""#, ""),
+            (r#""newtype""#, ""),
+            (r#""struct""#, ""),
+            ("-1", ""),
+            ("1.5", ""),
+            ("null", ""),
+            ("{}", ""),
+            (r#"{"unit": 1}"#, ""),
+            (r#"{"newtype": null}"#, ""),
+            (r#"{"newtype": 256}"#, ""),
+            (r#"{"tuple": [1, true]}"#, ""),
+            (r#"{"tuple": [1, 2]}"#, "/1"),
+            (r#"{"tuple": [1, true, 3]}"#, ""),
+            (r#"{"struct": []}"#, ""),
+            (r#"{"struct": {}}"#, ""),
+            (r#"{"struct": {"by_number": {"1": ["a"]}}}"#, ""),
+            (r#"{"struct": {"by_number": {"1": ["a", 2]}}}"#, "/by_number/1/1"),
+            (r#"{"struct": {"by_number": {"1": "a"}}}"#, "/by_number/1"),
+            (r#"{"struct": {"by_number": {"a": []}}}"#, "/by_number/a"),
+        ];
+        for (text, place) in cases {
+            let value = json(text.as_bytes()).unwrap();
+            let expected = Shape::deserialize(&value);
+            let expected = expected.map_err(|error| vec![Fault::new(place, error.to_string())]);
+            assert_eq!(typed::<Shape>(&value), expected, "{text}");
+        }
     }
 }
