@@ -19,7 +19,7 @@ mod mirrors; // VMs that a cluster sends
 mod objects; // profiles, pools, snapshots of volumes, and the settings of networks
 
 /// The definition of a VM with two disks and a card.
-const XML: &str = include_str!("../../../agent/clients/pvc/src/sample.xml");
+const XML: &str = include_str!("../../../agent/core/pvc/src/sample.xml");
 /// The name that this VM gets.
 const NAME: &str = "shop-1-example-net";
 const SECTION: &str = "pvc: {clients: [10.30.0.254/32], pools: {machines-ec-2-2: [slow]}}\n";
