@@ -1,5 +1,5 @@
 //! Identifies clients by their certificates and tokens, lets each use the routes for its role
-//! ([`trilith_cluster::access::routes`]), and logs all changes.
+//! ([`trilith_endpoints`]), and logs all changes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,11 +15,12 @@ use trilith_cluster::access::changes::is_revoked;
 use trilith_cluster::access::origins::{self, LAPSED, Origin};
 use trilith_cluster::access::sign_ins::{self, Holder, SignIn};
 use trilith_cluster::access::tokens::{self, Token};
-use trilith_cluster::access::{Role, routes, tickets};
+use trilith_cluster::access::{Role, least_for, tickets};
 use trilith_cluster::history::Entry;
 use trilith_cluster::records::{Transaction, Versioned};
 use trilith_cluster::vms::Vm;
 use trilith_config::operators::{Operator, person};
+use trilith_endpoints::least_role;
 use trilith_host::task::spawn;
 use trilith_types::names::VmId;
 
@@ -152,7 +153,7 @@ impl Client {
 
     /// Refuses a client whose role may use a route for VMs, but not for this one.
     pub(crate) fn may_control(&self, vm: &Vm) -> Result<(), Failure> {
-        self.may(routes::least_for(vm))
+        self.may(least_for(vm))
     }
 
     /// Refuses a client whose role has not the rights of `least`.
@@ -182,7 +183,7 @@ pub(crate) async fn check(
     let path = request.extensions().get::<MatchedPath>();
     // Only identified clients learn which paths do not exist.
     let least = path
-        .map_or(Some(Role::Viewer), |path| routes::least(request.method().as_str(), path.as_str()));
+        .map_or(Some(Role::Viewer), |path| least_role(request.method().as_str(), path.as_str()));
     // Viewers change their own sign-ins and passwords.
     let is_change = least > Some(Role::Viewer)
         || (least.is_some() && path.is_some() && !request.method().is_safe());

@@ -5,10 +5,9 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
-use serde::Deserialize;
 use trilith_cluster::access::endings::{Dependent, DependentList, Ended, Ending, Fate};
 use trilith_cluster::records::{Refusal, Snapshot};
-use utoipa::IntoParams;
+use trilith_endpoints::KeepQuery;
 
 use crate::access::Outcome;
 use crate::api::{Shared, now};
@@ -23,24 +22,11 @@ pub(crate) struct EndingCall {
     keep: bool,
 }
 
-/// The parameters of such a request.
-#[derive(Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct Keep {
-    #[serde(default)]
-    #[param(ignore)]
-    plan: bool,
-    /// Keep the tokens and accounts whose rights have come from this person or token. Open invitations are cancelled anyway.
-    #[serde(default)]
-    keep: bool,
-}
-
 impl FromRequestParts<Shared> for EndingCall {
     type Rejection = Failure;
 
     async fn from_request_parts(parts: &mut Parts, api: &Shared) -> Result<Self, Failure> {
-        let Params(Keep { plan, keep }) = Params::from_request_parts(parts, api).await?;
+        let Params(KeepQuery { plan, keep }) = Params::from_request_parts(parts, api).await?;
         Ok(Self { call: Call::new(parts, api, plan)?, keep })
     }
 }

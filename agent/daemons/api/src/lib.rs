@@ -25,7 +25,7 @@ mod quotas; // limits for each operator and token
 mod records; // the records of VMs in ZooKeeper
 mod replicas; // replicates VMs to peers, and from them
 mod request; // strict reading of requests
-mod routes; // the routes and their OpenAPI document
+mod routes; // the handlers of the endpoints
 mod seed; // the disk with the first settings of a VM
 mod serve; // starts everything
 mod shares; // the settings and the release of gateways

@@ -11,7 +11,7 @@ use axum::http::{HeaderValue, Method, StatusCode};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Router};
-use trilith_cluster::access::routes::least;
+use trilith_endpoints::least_role;
 use trilith_http::browser::is_foreign;
 
 use self::relay::Relay;
@@ -104,7 +104,7 @@ async fn answer(
 /// Whether a request is a step of signing in, or removes the cookie.
 fn is_sign_in(request: &Request) -> bool {
     let path = request.extensions().get::<MatchedPath>().map_or("", MatchedPath::as_str);
-    path == cookie::PATH || (path != "/v1" && least(request.method().as_str(), path).is_none())
+    path == cookie::PATH || (path != "/v1" && least_role(request.method().as_str(), path).is_none())
 }
 
 /// Answers such a request, if necessary through a coordinator. A cookie that has ended does not hinder it.

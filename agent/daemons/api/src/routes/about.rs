@@ -1,7 +1,11 @@
 //! `/v1`: the cluster and the node that answers.
 
+use std::sync::LazyLock;
+
 use axum::Json;
 use axum::extract::State;
+use axum::http::header::CONTENT_TYPE;
+use axum::response::{IntoResponse as _, Response};
 use trilith_cluster::vms::api::About;
 
 use crate::api::Shared;
@@ -24,11 +28,7 @@ const EVERYWHERE: [&str; 11] = [
 /// What only coordinators can do.
 const CHANGES: &str = "changes";
 
-/// Describe the cluster and this node.
-#[utoipa::path(
-    get, path = "/v1", tag = "cluster", operation_id = "about",
-    responses((status = 200, description = "The cluster and this node.", body = About))
-)]
+/// Serves `about`.
 pub(crate) async fn get(State(api): State<Shared>) -> Result<Json<About>, Failure> {
     let own = api.settings.nodes.get(&api.settings.node);
     let own = own.ok_or_else(|| Failure::internal("the settings do not contain this node"))?;
@@ -39,4 +39,12 @@ pub(crate) async fn get(State(api): State<Shared>) -> Result<Json<About>, Failur
         release: api.release.clone(),
         can: can.map(str::to_owned).collect(),
     }))
+}
+
+/// Serves `get_openapi`.
+pub(crate) async fn openapi() -> Response {
+    // Plain values can always be serialised.
+    static DOCUMENT: LazyLock<String> =
+        LazyLock::new(|| trilith_endpoints::document().to_json().unwrap_or_default());
+    ([(CONTENT_TYPE, "application/json")], DOCUMENT.as_str()).into_response()
 }

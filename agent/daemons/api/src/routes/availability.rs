@@ -2,18 +2,16 @@
 
 use std::time::Duration;
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
+use axum::{Json, Router};
 use trilith_cluster::fencing::{self, Availability, Hold, NewHold};
 use trilith_cluster::records::Key;
 use trilith_cluster::shutdown::site::{self, Progress};
-use trilith_cluster::vms::api::Problem;
 use trilith_cluster::vms::changes::availability::{self as rules, view};
 use trilith_cluster::vms::changes::places::keepers;
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
+use super::handler::router;
 use crate::api::{Shared, now};
 use crate::call::Call;
 use crate::failure::Failure;
@@ -24,36 +22,25 @@ use crate::request::{Path, Strict};
 const PATIENCE: Duration = Duration::from_secs(5);
 
 /// The routes of this module.
-pub(super) fn routes() -> OpenApiRouter<Shared> {
-    OpenApiRouter::new()
-        .routes(routes!(get))
-        .routes(routes!(hand_over))
-        .routes(routes!(confirm_off))
-        .routes(routes!(hold, end_hold))
-        .routes(routes!(shut_down, cancel_shutdown))
+pub(super) fn routes() -> Router<Shared> {
+    router! {
+        get_availability => get,
+        make_primary => hand_over,
+        confirm_off => confirm_off,
+        hold => hold,
+        end_hold => end_hold,
+        shut_down_cluster => shut_down,
+        cancel_cluster_shutdown => cancel_shutdown,
+    }
 }
 
-/// Show the state of high availability.
-#[utoipa::path(
-    get, path = "/v1/availability", tag = "nodes", operation_id = "get_availability",
-    responses((status = 200, description = "The present state.", body = Availability))
-)]
+/// Serves `get_availability`.
 pub(crate) async fn get(State(api): State<Shared>) -> Result<Json<Availability>, Failure> {
     let records = api.records()?;
     Ok(Json(view(api.cluster(&records), now())))
 }
 
-/// Make a coordinator the primary.
-///
-/// The floating addresses go to this node, which ends the connections to them.
-#[utoipa::path(
-    post, path = "/v1/nodes/{name}/primary", tag = "nodes", operation_id = "make_primary",
-    params(("name" = String, Path, description = "The name of the node.")),
-    responses(
-        (status = 200, description = "The node is the primary.", body = Availability),
-        (status = 409, description = "The node cannot be the primary.", body = Problem, content_type = "application/problem+json"),
-    )
-)]
+/// Serves `make_primary`.
 pub(crate) async fn hand_over(
     call: Call,
     Path(name): Path<String>,
@@ -77,18 +64,7 @@ pub(crate) async fn hand_over(
     Ok(Json(view(api.cluster(&records), now())))
 }
 
-/// Confirm that a node is off.
-///
-/// The node is fenced, and its VMs start on other nodes, also those with PCI devices. If the node still runs, they may be on the
-/// network twice. The node may be one that the cluster file no longer has.
-#[utoipa::path(
-    post, path = "/v1/nodes/{name}/confirm-off", tag = "nodes", operation_id = "confirm_off",
-    params(("name" = String, Path, description = "The name of the node.")),
-    responses(
-        (status = 200, description = "The node counts as off.", body = Availability),
-        (status = 409, description = "The node answers, or has never reported.", body = Problem, content_type = "application/problem+json"),
-    )
-)]
+/// Serves `confirm_off`.
 pub(crate) async fn confirm_off(
     call: Call,
     Path(name): Path<String>,
@@ -101,18 +77,7 @@ pub(crate) async fn confirm_off(
     Ok(Json(view(api.cluster(&records), now())))
 }
 
-/// Hold fencing and recovery for some time.
-///
-/// No fence begins, no server is switched off, and no VM starts on another node by itself. The VMs of a node that is cut off still stand still. The
-/// hold ends by itself.
-#[utoipa::path(
-    put, path = "/v1/hold", tag = "nodes", operation_id = "hold",
-    request_body = NewHold,
-    responses(
-        (status = 200, description = "The hold.", body = Hold),
-        (status = 400, description = "The time is too short or too long.", body = Problem, content_type = "application/problem+json"),
-    )
-)]
+/// Serves `hold`.
 pub(crate) async fn hold(
     call: Call,
     Strict(NewHold { seconds }): Strict<NewHold>,
@@ -122,27 +87,13 @@ pub(crate) async fn hold(
     Ok(Json(hold))
 }
 
-/// End the hold.
-#[utoipa::path(
-    delete, path = "/v1/hold", tag = "nodes", operation_id = "end_hold",
-    responses((status = 204, description = "There is no hold any more."))
-)]
+/// Serves `end_hold`.
 pub(crate) async fn end_hold(call: Call) -> Result<StatusCode, Failure> {
     call.write(|records| Ok(rules::end_hold(records))).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Shut the whole cluster down.
-///
-/// The VMs shut down in the reverse order of their starts, and then all nodes go off. When the servers are switched on again, the
-/// VMs start by themselves. `GET /v1/availability` shows the progress.
-#[utoipa::path(
-    put, path = "/v1/cluster/shutdown", tag = "nodes", operation_id = "shut_down_cluster",
-    responses(
-        (status = 200, description = "The shutdown has begun.", body = Progress),
-        (status = 409, description = "The nodes are going off already.", body = Problem, content_type = "application/problem+json"),
-    )
-)]
+/// Serves `shut_down_cluster`.
 pub(crate) async fn shut_down(call: Call) -> Result<Json<Progress>, Failure> {
     let (api, creator) = (&call.api, call.client.name());
     let before = api.records()?;
@@ -155,16 +106,7 @@ pub(crate) async fn shut_down(call: Call) -> Result<Json<Progress>, Failure> {
     Ok(Json(progress))
 }
 
-/// Cancel the shutdown of the cluster.
-///
-/// The VMs start again. After a shutdown, this ends the wait for the battery and for missing nodes.
-#[utoipa::path(
-    delete, path = "/v1/cluster/shutdown", tag = "nodes", operation_id = "cancel_cluster_shutdown",
-    responses(
-        (status = 204, description = "There is no shutdown any more."),
-        (status = 409, description = "The nodes are going off already.", body = Problem, content_type = "application/problem+json"),
-    )
-)]
+/// Serves `cancel_cluster_shutdown`.
 pub(crate) async fn cancel_shutdown(call: Call) -> Result<StatusCode, Failure> {
     call.write(|records| Ok(site::cancel(records)?)).await?;
     Ok(StatusCode::NO_CONTENT)

@@ -1,8 +1,8 @@
 //! `/v1/targets/NAME`: the backups on a target of the cluster file.
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
+use axum::{Json, Router};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -12,9 +12,8 @@ use trilith_cluster::backups::orders::Order;
 use trilith_cluster::backups::{BackupId, FILES, Header, changes};
 use trilith_types::backups::Keep;
 use trilith_types::names::BackupName;
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
+use super::handler::router;
 use crate::api::{Api, Shared, now};
 use crate::backups::worker::ask;
 use crate::backups::{new_id, owner};
@@ -39,32 +38,24 @@ struct Filter {
 }
 
 /// All routes for backups.
-pub(super) fn routes() -> OpenApiRouter<Shared> {
-    OpenApiRouter::new()
-        .routes(routes!(targets::list))
-        .routes(routes!(targets::take_over))
-        .routes(routes!(list, create))
-        .routes(routes!(delete))
-        .routes(routes!(verify))
-        .routes(routes!(files))
-        .routes(routes!(restore::restore))
-        .routes(routes!(restore::records))
-        .routes(routes!(jobs::list))
-        .routes(routes!(jobs::get, jobs::cancel))
+pub(super) fn routes() -> Router<Shared> {
+    router! {
+        list_targets => targets::list,
+        take_over_target => targets::take_over,
+        list_backups => list,
+        create_backups => create,
+        delete_backup => delete,
+        verify_backups => verify,
+        back_up_files => files,
+        restore_backup => restore::restore,
+        restore_records => restore::records,
+        list_jobs => jobs::list,
+        get_job => jobs::get,
+        cancel_job => jobs::cancel,
+    }
 }
 
-/// List backups.
-#[utoipa::path(
-    get, path = "/v1/targets/{target}/backups", tag = "backups", operation_id = "list_backups",
-    params(
-        ("target" = String, Path, description = "The name of the target."),
-        ("name" = Option<String>, Query, description = "Lists all backups of the VMs with this name or ID, instead of the newest one of each VM."),
-    ),
-    responses(
-        (status = 200, description = "The backups.", body = BackupList),
-        (status = 307, description = "A coordinator answers: `Location` has its URL."),
-    )
-)]
+/// Serves `list_backups`.
 async fn list(
     State(api): State<Shared>,
     Path(target): Path<String>,
@@ -79,16 +70,7 @@ async fn list(
     }))
 }
 
-/// Back up VMs.
-#[utoipa::path(
-    post, path = "/v1/targets/{target}/backups", tag = "backups", operation_id = "create_backups",
-    params(("target" = String, Path, description = "The name of the target.")),
-    request_body = CreateBackups,
-    responses(
-        (status = 200, description = "The job that would be created.", body = JobView),
-        (status = 201, description = "The job.", body = JobView),
-    )
-)]
+/// Serves `create_backups`.
 async fn create(
     call: Call,
     Path(target): Path<String>,
@@ -98,48 +80,19 @@ async fn create(
     submit(&call, target, changes::backup(&records, &vms)?).await
 }
 
-/// Delete a backup.
-///
-/// All other backups stay complete.
-#[utoipa::path(
-    delete, path = "/v1/targets/{target}/backups/{id}", tag = "backups", operation_id = "delete_backup",
-    params(
-        ("target" = String, Path, description = "The name of the target."),
-        ("id" = String, Path, description = "The ID of the backup."),
-    ),
-    responses(
-        (status = 200, description = "The job that would be created.", body = JobView),
-        (status = 201, description = "The job.", body = JobView),
-    )
-)]
+/// Serves `delete_backup`.
 async fn delete(call: Call, Path((target, id)): Path<(String, String)>) -> Created {
     let (target, id) = (writable(&call, &target)?, parse(id)?);
     let action = format!("delete backup {} of {:.8}", id.number, id.series);
     submit(&call, target, (action, Work::Delete(id))).await
 }
 
-/// Read all backups, and check their hashes.
-#[utoipa::path(
-    post, path = "/v1/targets/{target}/verify", tag = "backups", operation_id = "verify_backups",
-    params(("target" = String, Path, description = "The name of the target.")),
-    responses(
-        (status = 200, description = "The job that would be created.", body = JobView),
-        (status = 201, description = "The job.", body = JobView),
-    )
-)]
+/// Serves `verify_backups`.
 async fn verify(call: Call, Path(target): Path<String>) -> Created {
     submit(&call, writable(&call, &target)?, (VERIFY.into(), Work::Verify)).await
 }
 
-/// Store the cluster file and the secrets file.
-///
-/// The nodes do not have the secrets file, so `trilith apply` sends both.
-#[utoipa::path(
-    put, path = "/v1/targets/{target}/files", tag = "backups", operation_id = "back_up_files",
-    params(("target" = String, Path, description = "The name of the target.")),
-    request_body = ClusterFiles,
-    responses((status = 204, description = "The files are stored."))
-)]
+/// Serves `back_up_files`.
 async fn files(
     call: Call,
     Path(target): Path<String>,

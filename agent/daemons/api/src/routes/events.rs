@@ -29,16 +29,7 @@ use crate::records::Records;
 /// The longest wait until this node has the state that a client has got from another one.
 const CATCHES_UP: Duration = Duration::from_secs(5);
 
-/// Follow all changes.
-///
-/// The data of each event is an `Event` in JSON. The first one has all VMs, images, volumes, templates, tasks and nodes, and the
-/// following ones have the changes. The stream ends if this node loses ZooKeeper: continue on any node, with the `id` of
-/// the last event.
-#[utoipa::path(
-    get, path = "/v1/events", tag = "cluster", operation_id = "follow_events",
-    params(("Last-Event-ID" = Option<i64>, Header, description = "The `id` of the last event that the client has.")),
-    responses((status = 200, description = "The stream.", body = String, content_type = "text/event-stream"))
-)]
+/// Serves `follow_events`.
 pub(crate) async fn stream(
     State(api): State<Shared>,
     Extension(client): Extension<Client>,

@@ -5,19 +5,18 @@ pub(super) mod upload; // new images
 
 use std::time::Duration;
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
+use axum::{Json, Router};
 use serde_json::Value;
 use tokio::time::timeout;
 use trilith_cluster::vms::Image;
-use trilith_cluster::vms::api::{ImageList, Problem};
+use trilith_cluster::vms::api::ImageList;
 use trilith_cluster::vms::changes::images::{self, find};
 use trilith_protocol::volumes::Command;
 use trilith_types::vms::volumes;
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
+use super::handler::router;
 use crate::api::Shared;
 use crate::call::Call;
 use crate::failure::Failure;
@@ -28,19 +27,17 @@ use crate::request::Path;
 const LISTED: Duration = Duration::from_secs(5);
 
 /// The routes for images.
-pub(super) fn routes() -> OpenApiRouter<Shared> {
-    OpenApiRouter::new()
-        .routes(routes!(list))
-        .routes(routes!(get, upload::put, delete))
-        .routes(routes!(capture::post))
+pub(super) fn routes() -> Router<Shared> {
+    router! {
+        list_images => list,
+        get_image => get,
+        add_image => upload::put,
+        delete_image => delete,
+        capture_image => capture::post,
+    }
 }
 
-/// List the images.
-#[utoipa::path(
-    get, path = "/v1/images", tag = "images", operation_id = "list_images",
-    params(("uploads" = Option<bool>, Query, description = "Whether to ask Ceph for unfinished uploads too.")),
-    responses((status = 200, description = "All images, sorted by name.", body = ImageList))
-)]
+/// Serves `list_images`.
 pub(crate) async fn list(State(api): State<Shared>, uri: Uri) -> Result<Json<ImageList>, Failure> {
     let images = api.records()?.images.values().map(|it| it.value.clone()).collect();
     if uri.query() != Some("uploads=true") {
@@ -57,15 +54,7 @@ pub(crate) async fn list(State(api): State<Shared>, uri: Uri) -> Result<Json<Ima
     Ok(Json(ImageList { images, uploads: uploads.map(str::to_owned).collect() }))
 }
 
-/// Show an image.
-#[utoipa::path(
-    get, path = "/v1/images/{name}", tag = "images", operation_id = "get_image",
-    params(("name" = String, Path, description = "The name of the image.")),
-    responses(
-        (status = 200, description = "The image.", body = Image),
-        (status = 404, description = "There is no such image.", body = Problem, content_type = "application/problem+json"),
-    )
-)]
+/// Serves `get_image`.
 pub(crate) async fn get(
     State(api): State<Shared>,
     Path(name): Path<String>,
@@ -74,14 +63,7 @@ pub(crate) async fn get(
     Ok(Json(find(&records, &name)?.value.clone()))
 }
 
-/// Delete an image.
-///
-/// VMs that were created from it stay. It must not be in the CD drive of a VM. This also removes an interrupted upload.
-#[utoipa::path(
-    delete, path = "/v1/images/{name}", tag = "images", operation_id = "delete_image",
-    params(("name" = String, Path, description = "The name of the image.")),
-    responses((status = 204, description = "The image is deleted."))
-)]
+/// Serves `delete_image`.
 pub(crate) async fn delete(call: Call, Path(name): Path<String>) -> Result<StatusCode, Failure> {
     let is_missing = find(&call.records()?.snapshot, &name).is_err();
     if is_missing && upload::abandon(&call, &name).await? {

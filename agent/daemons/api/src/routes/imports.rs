@@ -1,19 +1,17 @@
 //! `/v1/imports`: VMs whose disks arrive from PVC or from another hypervisor. [`trilith_pvc::imports`] has the rules.
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
-use trilith_cluster::vms::api::VmView;
+use axum::{Json, Router};
 use trilith_cluster::vms::tasks::Goal;
 use trilith_protocol::volumes::Command;
 use trilith_pvc::imports::changes::{self, find};
 use trilith_pvc::imports::{FinishImport, Import, ImportList, Progress, Round};
 use trilith_types::names::VmName;
 use trilith_types::vms::volumes;
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
+use super::handler::router;
 use super::pools;
 use crate::api::{Shared, now};
 use crate::call::Call;
@@ -30,37 +28,27 @@ mod files; // disks and firmware of other hypervisors
 const SEED: u64 = 1 << 20;
 
 /// The routes with their documentation.
-pub(super) fn routes() -> OpenApiRouter<Shared> {
-    OpenApiRouter::new()
-        .routes(routes!(list))
-        .routes(routes!(begin, discard))
-        .routes(routes!(finish))
-        .routes(routes!(disks::write))
-        .routes(routes!(disks::seal))
-        .routes(routes!(files::fill))
-        .routes(routes!(files::set_firmware))
+pub(super) fn routes() -> Router<Shared> {
+    router! {
+        list_imports => list,
+        begin_import => begin,
+        discard_import => discard,
+        finish_import => finish,
+        write_import => disks::write,
+        seal_import => disks::seal,
+        fill_import => files::fill,
+        set_import_firmware => files::set_firmware,
+    }
 }
 
-/// List the VMs that arrive from PVC or from another hypervisor.
-#[utoipa::path(
-    get, path = "/v1/imports", tag = "imports", operation_id = "list_imports",
-    responses((status = 200, description = "All imports, sorted by name.", body = ImportList))
-)]
+/// Serves `list_imports`.
 async fn list(State(api): State<Shared>) -> Result<Json<ImportList>, Failure> {
     Ok(Json(ImportList {
         imports: api.records()?.imports.values().map(|it| it.value.clone()).collect(),
     }))
 }
 
-/// Begin a round of an import.
-///
-/// A round brings one snapshot of all disks, and ends any round before it. It is refused if the VM could not be created now.
-#[utoipa::path(
-    put, path = "/v1/imports/{name}", tag = "imports", operation_id = "begin_import",
-    params(("name" = String, Path, description = "The name of the VM.")),
-    request_body = Round,
-    responses((status = 200, description = "The import.", body = Import))
-)]
+/// Serves `begin_import`.
 async fn begin(
     call: Call,
     Path(name): Path<String>,
@@ -76,13 +64,7 @@ async fn begin(
     Ok(Json(import))
 }
 
-/// Turn a complete import into a VM.
-#[utoipa::path(
-    post, path = "/v1/imports/{name}/finish", tag = "imports", operation_id = "finish_import",
-    params(("name" = String, Path, description = "The name of the VM.")),
-    request_body = FinishImport,
-    responses((status = 202, description = "The VM.", body = VmView))
-)]
+/// Serves `finish_import`.
 async fn finish(
     call: Call,
     Path(name): Path<String>,
@@ -110,12 +92,7 @@ async fn finish(
     call.change((&action, Goal::of(power)), draft).await?.one()
 }
 
-/// Delete an import with its data.
-#[utoipa::path(
-    delete, path = "/v1/imports/{name}", tag = "imports", operation_id = "discard_import",
-    params(("name" = String, Path, description = "The name of the VM.")),
-    responses((status = 204, description = "The import is deleted."))
-)]
+/// Serves `discard_import`.
 async fn discard(call: Call, Path(name): Path<String>) -> Result<StatusCode, Failure> {
     let old = find(&call.records()?.imports, &name)?.value.clone();
     if call.plan {

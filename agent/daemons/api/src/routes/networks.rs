@@ -1,13 +1,13 @@
 //! The routes for the networks of VMs. Each change is one transaction, and takes effect on the nodes at once.
 
+use axum::Router;
 use trilith_cluster::records::{Refusal, Snapshot};
 use trilith_cluster::vms::changes;
 use trilith_types::names::NetName;
 use trilith_types::networks::Records as Networks;
 use trilith_types::networks::catalog::Catalog;
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
+use super::handler::router;
 use crate::api::Shared;
 use crate::call::Call;
 use crate::failure::Failure;
@@ -21,22 +21,30 @@ mod reservations; // reserved addresses
 mod tenants; // tenants
 
 /// The routes with their documentation.
-pub(super) fn routes() -> OpenApiRouter<Shared> {
-    OpenApiRouter::new()
-        .routes(routes!(nets::list))
-        .routes(routes!(nets::get, nets::put, nets::patch, nets::delete))
-        .routes(routes!(acl::add))
-        .routes(routes!(acl::remove))
-        .routes(routes!(reservations::add))
-        .routes(routes!(reservations::remove))
-        .routes(routes!(ports::list))
-        .routes(routes!(ports::way))
-        .routes(routes!(tenants::list))
-        .routes(routes!(tenants::put, tenants::delete))
-        .routes(routes!(groups::list))
-        .routes(routes!(groups::get, groups::put, groups::delete))
-        .routes(routes!(publics::list))
-        .routes(routes!(publics::put, publics::delete))
+pub(super) fn routes() -> Router<Shared> {
+    router! {
+        list_networks => nets::list,
+        get_network => nets::get,
+        create_network => nets::put,
+        change_network => nets::patch,
+        delete_network => nets::delete,
+        add_acl_rule => acl::add,
+        remove_acl_rule => acl::remove,
+        reserve_address => reservations::add,
+        release_address => reservations::remove,
+        list_ports => ports::list,
+        explain_network_way => ports::way,
+        list_tenants => tenants::list,
+        create_tenant => tenants::put,
+        delete_tenant => tenants::delete,
+        list_security_groups => groups::list,
+        get_security_group => groups::get,
+        save_security_group => groups::put,
+        delete_security_group => groups::delete,
+        list_public_addresses => publics::list,
+        create_public_address => publics::put,
+        delete_public_address => publics::delete,
+    }
 }
 
 fn parse(name: String) -> Result<NetName, Failure> {

@@ -13,13 +13,7 @@ use crate::api::{Api, Shared};
 use crate::failure::Failure;
 use crate::records::Records;
 
-/// List the nodes.
-///
-/// Each node reports its free memory and its VMs.
-#[utoipa::path(
-    get, path = "/v1/nodes", tag = "nodes", operation_id = "list_nodes",
-    responses((status = 200, description = "All nodes, sorted by ID.", body = NodeList))
-)]
+/// Serves `list_nodes`.
 pub(crate) async fn list(State(api): State<Shared>) -> Result<Json<NodeList>, Failure> {
     let records = api.records()?;
     let nodes = api.settings.nodes.keys().map(|id| view(&api, &records, *id));

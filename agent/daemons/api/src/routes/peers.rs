@@ -1,8 +1,8 @@
 //! `/v1/peers`: the clusters that VMs are replicated to and from.
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
+use axum::{Json, Router};
 use trilith_cluster::records::format::FOURTEENTH;
 use trilith_cluster::replicas::api::{InvitePeer, JoinPeer, PeerInvitation, PeerList, PeerView};
 use trilith_cluster::replicas::changes::peers::{
@@ -12,9 +12,8 @@ use trilith_cluster::replicas::peers::{Invitation, Peer, PeerRules};
 use trilith_cluster::replicas::protocol::Greeting;
 use trilith_cluster::vms::api::Fault;
 use trilith_types::names::hex;
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
+use super::handler::router;
 use crate::api::{Shared, now, random};
 use crate::call::Call;
 use crate::failure::Failure;
@@ -23,32 +22,22 @@ use crate::records::Records;
 use crate::request::{Optional, Path, Strict};
 
 /// All routes for peers.
-pub(super) fn routes() -> OpenApiRouter<Shared> {
-    OpenApiRouter::new()
-        .routes(routes!(list))
-        .routes(routes!(set, remove))
-        .routes(routes!(invite))
-        .routes(routes!(join))
+pub(super) fn routes() -> Router<Shared> {
+    router! {
+        list_peers => list,
+        set_peer => set,
+        remove_peer => remove,
+        invite_peer => invite,
+        join_peer => join,
+    }
 }
 
-/// List the peers.
-#[utoipa::path(
-    get, path = "/v1/peers", tag = "peers", operation_id = "list_peers",
-    responses((status = 200, description = "The peers.", body = PeerList))
-)]
+/// Serves `list_peers`.
 async fn list(State(api): State<Shared>) -> Result<Json<PeerList>, Failure> {
     Ok(Json(PeerList { peers: api.records()?.peers.values().map(|it| it.value.view()).collect() }))
 }
 
-/// Invite a cluster.
-///
-/// Only this answer contains the invitation. The other cluster connects to TCP port 29816 of a coordinator.
-#[utoipa::path(
-    post, path = "/v1/peers/{name}/invite", tag = "peers", operation_id = "invite_peer",
-    params(("name" = String, Path, description = "The name of the peer.")),
-    request_body = Option<InvitePeer>,
-    responses((status = 200, description = "The invitation.", body = PeerInvitation))
-)]
+/// Serves `invite_peer`.
 async fn invite(
     call: Call,
     Path(name): Path<String>,
@@ -86,13 +75,7 @@ async fn invite(
     Ok(Json(PeerInvitation { invitation: invitation.text() }))
 }
 
-/// Join a cluster with its invitation.
-#[utoipa::path(
-    post, path = "/v1/peers/{name}/join", tag = "peers", operation_id = "join_peer",
-    params(("name" = String, Path, description = "The name of the peer.")),
-    request_body = JoinPeer,
-    responses((status = 200, description = "The peer.", body = PeerView))
-)]
+/// Serves `join_peer`.
 async fn join(
     call: Call,
     Path(name): Path<String>,
@@ -118,15 +101,7 @@ async fn join(
     call.write(|records| Ok(put(records, &peer_in(records)?))).await.map(|()| Json(peer.view()))
 }
 
-/// Replace the rules for a peer.
-///
-/// A disk that has a replica here stays in its pool.
-#[utoipa::path(
-    put, path = "/v1/peers/{name}", tag = "peers", operation_id = "set_peer",
-    params(("name" = String, Path, description = "The name of the peer.")),
-    request_body = PeerRules,
-    responses((status = 200, description = "The peer.", body = PeerView))
-)]
+/// Serves `set_peer`.
 async fn set(
     call: Call,
     Path(name): Path<String>,
@@ -149,12 +124,7 @@ async fn set(
     Ok(Json(PeerView { rules, ..old.view() }))
 }
 
-/// Remove a peer that has no replicas.
-#[utoipa::path(
-    delete, path = "/v1/peers/{name}", tag = "peers", operation_id = "remove_peer",
-    params(("name" = String, Path, description = "The name of the peer.")),
-    responses((status = 204, description = "The peer can no longer connect."))
-)]
+/// Serves `remove_peer`.
 async fn remove(call: Call, Path(name): Path<String>) -> Result<StatusCode, Failure> {
     call.write(|records| Ok(peers::remove(records, &name)?)).await?;
     Ok(StatusCode::NO_CONTENT)

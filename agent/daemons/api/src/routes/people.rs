@@ -1,9 +1,8 @@
 //! The routes for people, their credentials and their sign-ins.
 
-use axum::routing::post;
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
+use axum::Router;
 
+use super::handler::router;
 use crate::api::Shared;
 use crate::web::cookie;
 
@@ -12,19 +11,23 @@ mod login_codes; // the page confirms the sign-in of a command
 mod sign_ins; // lists and ends sign-ins
 mod users; // owners manage people
 
-/// The routes with their documentation.
-pub(super) fn routes() -> OpenApiRouter<Shared> {
-    OpenApiRouter::new()
-        .routes(routes!(users::list, users::invite))
-        .routes(routes!(users::change, users::delete))
-        .routes(routes!(users::reset))
-        .routes(routes!(credentials::open))
-        .routes(routes!(credentials::accept))
-        .routes(routes!(credentials::change))
-        .routes(routes!(credentials::sign_in, sign_ins::end))
-        .routes(routes!(login_codes::ask))
-        .routes(routes!(login_codes::confirm))
-        .routes(routes!(sign_ins::list))
-        .routes(routes!(sign_ins::end_all))
-        .route(cookie::PATH, post(cookie::sign_in).delete(sign_ins::end))
+pub(super) fn routes() -> Router<Shared> {
+    router! {
+        list_users => users::list,
+        invite_user => users::invite,
+        change_user => users::change,
+        delete_user => users::delete,
+        reset_user => users::reset,
+        open_invitation => credentials::open,
+        accept_invitation => credentials::accept,
+        change_password => credentials::change,
+        sign_in => credentials::sign_in,
+        sign_out => sign_ins::end,
+        ask_login_code => login_codes::ask,
+        confirm_login_code => login_codes::confirm,
+        list_sign_ins => sign_ins::list,
+        end_sign_ins => sign_ins::end_all,
+        set_cookie => cookie::sign_in,
+        remove_cookie => sign_ins::end,
+    }
 }

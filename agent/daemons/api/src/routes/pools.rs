@@ -22,44 +22,20 @@ use crate::request::Path;
 /// The time for which a client waits for a removal.
 const PATIENCE: Duration = Duration::from_secs(40);
 
-/// List the pools with their space.
-#[utoipa::path(
-    get, path = "/v1/pools", tag = "pools", operation_id = "list_pools",
-    responses(
-        (status = 200, description = "The pools, sorted by name.", body = PoolList),
-        (status = 307, description = "A coordinator answers: `Location` has its URL."),
-    )
-)]
+/// Serves `list_pools`.
 pub(crate) async fn list(State(api): State<Shared>, uri: Uri) -> Result<Json<PoolList>, Failure> {
     // Only coordinators have a key for Ceph.
     api.may_change(&uri)?;
     Ok(Json(measure(&*api.records()?).await?))
 }
 
-/// List the space of each VM, volume, image and snapshot, and the data that no record needs.
-#[utoipa::path(
-    get, path = "/v1/usage", tag = "pools", operation_id = "get_usage",
-    responses(
-        (status = 200, description = "The last measurements.", body = Usage),
-        (status = 307, description = "A coordinator answers: `Location` has its URL."),
-    )
-)]
+/// Serves `get_usage`.
 pub(crate) async fn usage(State(api): State<Shared>, uri: Uri) -> Result<Json<Usage>, Failure> {
     api.may_change(&uri)?;
     Ok(Json(api.usage(&*api.records()?)))
 }
 
-/// Remove data that no record needs.
-///
-/// This cannot be undone.
-#[utoipa::path(
-    delete, path = "/v1/leftovers/{name}", tag = "pools", operation_id = "delete_leftover",
-    params(("name" = String, Path, description = "The name of a leftover in `/v1/usage`.")),
-    responses(
-        (status = 202, description = "The removal continues."),
-        (status = 204, description = "The data is gone."),
-    )
-)]
+/// Serves `delete_leftover`.
 pub(crate) async fn clean(call: Call, Path(name): Path<String>) -> Result<StatusCode, Failure> {
     let records = call.records()?;
     let leftover = call.api.usage(&records).leftovers.into_iter().find(|it| it.name == name);

@@ -1,14 +1,13 @@
 //! `/v1/replicas`: the VMs that are replicated to a peer, or from one.
 
-use axum::Json;
 use axum::extract::State;
+use axum::{Json, Router};
 use trilith_cluster::records::Refusal;
 use trilith_cluster::replicas::api::{ReplicaList, ReplicaView, ReplicateVm};
 use trilith_cluster::replicas::changes::{Edit, all, check_schedule, named, replicated, view};
 use trilith_cluster::vms::changes::Cluster;
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
+use super::handler::router;
 use crate::api::{Shared, now};
 use crate::call::Call;
 use crate::failure::Failure;
@@ -21,46 +20,35 @@ mod actions; // rounds, moves, promotions and drills
 type Viewed = Result<Json<ReplicaView>, Failure>;
 
 /// All routes for replicas.
-pub(super) fn routes() -> OpenApiRouter<Shared> {
-    OpenApiRouter::new()
-        .routes(routes!(list))
-        .routes(routes!(get, replicate, remove))
-        .routes(routes!(actions::sync))
-        .routes(routes!(actions::begin_move, actions::cancel_move))
-        .routes(routes!(actions::promote))
-        .routes(routes!(actions::confirm))
-        .routes(routes!(actions::start))
-        .routes(routes!(actions::drill))
-        .routes(routes!(actions::demote))
+pub(super) fn routes() -> Router<Shared> {
+    router! {
+        list_replicas => list,
+        get_replica => get,
+        replicate_vm => replicate,
+        remove_replica => remove,
+        sync_replica => actions::sync,
+        move_replica => actions::begin_move,
+        cancel_replica_move => actions::cancel_move,
+        promote_replica => actions::promote,
+        confirm_promotion => actions::confirm,
+        start_without_peer => actions::start,
+        drill_replica => actions::drill,
+        demote_replica => actions::demote,
+    }
 }
 
-/// List the replicated VMs.
-#[utoipa::path(
-    get, path = "/v1/replicas", tag = "replicas", operation_id = "list_replicas",
-    responses((status = 200, description = "The replicas.", body = ReplicaList))
-)]
+/// Serves `list_replicas`.
 async fn list(State(api): State<Shared>) -> Result<Json<ReplicaList>, Failure> {
     Ok(Json(all(&api.records()?.snapshot, now())))
 }
 
-/// Show a replicated VM.
-#[utoipa::path(
-    get, path = "/v1/replicas/{name}", tag = "replicas", operation_id = "get_replica",
-    params(("name" = String, Path, description = "The name or the ID of the VM.")),
-    responses((status = 200, description = "The replica.", body = ReplicaView))
-)]
+/// Serves `get_replica`.
 async fn get(State(api): State<Shared>, Path(name): Path<String>) -> Viewed {
     let records = api.records()?;
     Ok(Json(view(&records, named(&records, &name, now())?, now())))
 }
 
-/// Replicate a VM to a peer, or change its schedule.
-#[utoipa::path(
-    put, path = "/v1/replicas/{name}", tag = "replicas", operation_id = "replicate_vm",
-    params(("name" = String, Path, description = "The name of the VM.")),
-    request_body = ReplicateVm,
-    responses((status = 200, description = "The replica.", body = ReplicaView))
-)]
+/// Serves `replicate_vm`.
 async fn replicate(
     call: Call,
     Path(name): Path<String>,
@@ -79,14 +67,7 @@ async fn replicate(
     Ok(Json(view(&records, &new, now())))
 }
 
-/// End the replication of a VM in this cluster.
-///
-/// A standby deletes all its copies. A VM of this cluster stays, and no longer asks the peer before it starts.
-#[utoipa::path(
-    delete, path = "/v1/replicas/{name}", tag = "replicas", operation_id = "remove_replica",
-    params(("name" = String, Path, description = "The name or the ID of the VM.")),
-    responses((status = 200, description = "The replica.", body = ReplicaView))
-)]
+/// Serves `remove_replica`.
 async fn remove(call: Call, Path(name): Path<String>) -> Viewed {
     change(&call, &name, |_, it| Ok(it.replica.end(it.vm.as_mut())?)).await
 }

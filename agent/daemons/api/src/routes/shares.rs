@@ -1,10 +1,10 @@
 //! `/v1/shares`: storage for other hosts. The routes of VMs also work for the gateway of a share.
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::header::CACHE_CONTROL;
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse as _, Response};
+use axum::{Json, Router};
 use serde_json::{Value, json};
 use trilith_cluster::shares::changes::{changed, gateway};
 use trilith_cluster::shares::{
@@ -18,9 +18,8 @@ use trilith_cluster::vms::{Vm, Volumes};
 use trilith_config::secrets::Secret;
 use trilith_types::names::VmId;
 use trilith_types::vms::share::ShareKind;
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
+use super::handler::router;
 use super::vms::create::with_ids;
 use crate::api::{Shared, now, random};
 use crate::call::{Call, Changed};
@@ -31,30 +30,25 @@ use crate::seed;
 use crate::shares::{FILE, configure, overview};
 
 /// The routes of shares.
-pub(super) fn routes() -> OpenApiRouter<Shared> {
-    OpenApiRouter::new()
-        .routes(routes!(list, create))
-        .routes(routes!(get, change, delete))
-        .routes(routes!(trash))
-        .routes(routes!(secret))
+pub(super) fn routes() -> Router<Shared> {
+    router! {
+        list_shares => list,
+        create_share => create,
+        get_share => get,
+        change_share => change,
+        delete_share => delete,
+        trash_share => trash,
+        get_share_secret => secret,
+    }
 }
 
-/// List the shares.
-#[utoipa::path(
-    get, path = "/v1/shares", tag = "shares", operation_id = "list_shares",
-    responses((status = 200, description = "The shares.", body = ShareList))
-)]
+/// Serves `list_shares`.
 pub(crate) async fn list(State(api): State<Shared>) -> Result<Json<ShareList>, Failure> {
     let records = api.records()?;
     Ok(Json(rules::list(&records, api.nodes(&records))))
 }
 
-/// Read a share.
-#[utoipa::path(
-    get, path = "/v1/shares/{name}", tag = "shares", operation_id = "get_share",
-    params(("name" = String, Path, description = "The name of the share.")),
-    responses((status = 200, description = "The share.", body = ShareView))
-)]
+/// Serves `get_share`.
 pub(crate) async fn get(
     State(api): State<Shared>,
     Path(name): Path<String>,
@@ -64,14 +58,7 @@ pub(crate) async fn get(
     view.map(Json).ok_or_else(|| Failure::missing("share", &name))
 }
 
-/// Create a share.
-///
-/// The task is done when its gateway runs. The share is `serving` after the boot.
-#[utoipa::path(
-    post, path = "/v1/shares", tag = "shares", operation_id = "create_share",
-    request_body = CreateShare,
-    responses((status = 202, description = "The share.", body = ShareView))
-)]
+/// Serves `create_share`.
 pub(crate) async fn create(
     call: Call,
     Strict(request): Strict<CreateShare>,
@@ -85,15 +72,7 @@ pub(crate) async fn create(
     Call::finish(async move { answer(&call, &with_ids(&call, &request, &[id]).await?) }).await
 }
 
-/// Change a share.
-///
-/// Size, clients and secret change while it serves. For other changes, its gateway reboots.
-#[utoipa::path(
-    patch, path = "/v1/shares/{name}", tag = "shares", operation_id = "change_share",
-    params(("name" = String, Path, description = "The name of the share.")),
-    request_body = ChangeShare,
-    responses((status = 202, description = "The share.", body = ShareView))
-)]
+/// Serves `change_share`.
 pub(crate) async fn change(
     call: Call,
     Path(name): Path<String>,
@@ -135,13 +114,7 @@ async fn write_seed(
     if attempt().await.is_ok() { Ok(()) } else { attempt().await }
 }
 
-/// Move a share to the trash of VMs.
-#[utoipa::path(
-    post, path = "/v1/shares/{name}/trash", tag = "shares", operation_id = "trash_share",
-    params(("name" = String, Path, description = "The name of the share.")),
-    request_body = TrashVm,
-    responses((status = 202, description = "The share will be in the trash.", body = ShareView))
-)]
+/// Serves `trash_share`.
 pub(crate) async fn trash(
     call: Call,
     Path(name): Path<String>,
@@ -155,12 +128,7 @@ pub(crate) async fn trash(
     answer(&call, &call.change((&format!("delete {name}"), Goal::Trashed), draft).await?)
 }
 
-/// Delete a share and its data for good.
-#[utoipa::path(
-    delete, path = "/v1/shares/{name}", tag = "shares", operation_id = "delete_share",
-    params(("name" = String, Path, description = "The name of the share.")),
-    responses((status = 202, description = "The share will be removed.", body = ShareView))
-)]
+/// Serves `delete_share`.
 pub(crate) async fn delete(call: Call, Path(name): Path<String>) -> Result<Response, Failure> {
     let draft = |records: &Records| {
         let (vm, _) = find(records, &name)?;
@@ -170,15 +138,7 @@ pub(crate) async fn delete(call: Call, Path(name): Path<String>) -> Result<Respo
     answer(&call, &call.change((&format!("purge {name}"), Goal::Removed), draft).await?)
 }
 
-/// Read the CHAP login of an iSCSI share.
-#[utoipa::path(
-    get, path = "/v1/shares/{name}/secret", tag = "shares", operation_id = "get_share_secret",
-    params(("name" = String, Path, description = "The name of the share.")),
-    responses(
-        (status = 200, description = "The login.", body = Chap),
-        (status = 307, description = "A coordinator answers this: `Location` has its URL."),
-    )
-)]
+/// Serves `get_share_secret`.
 pub(crate) async fn secret(
     State(api): State<Shared>,
     Path(name): Path<String>,

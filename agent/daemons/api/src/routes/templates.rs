@@ -13,22 +13,13 @@ use crate::call::Call;
 use crate::failure::Failure;
 use crate::request::{Path, Strict};
 
-/// List the templates.
-#[utoipa::path(
-    get, path = "/v1/templates", tag = "templates", operation_id = "list_templates",
-    responses((status = 200, description = "All templates, sorted by name.", body = TemplateList))
-)]
+/// Serves `list_templates`.
 pub(crate) async fn list(State(api): State<Shared>) -> Result<Json<TemplateList>, Failure> {
     let templates = api.records()?.templates.values().map(|it| it.value.clone()).collect();
     Ok(Json(TemplateList { templates }))
 }
 
-/// Show a template.
-#[utoipa::path(
-    get, path = "/v1/templates/{name}", tag = "templates", operation_id = "get_template",
-    params(("name" = String, Path, description = "The name of the template.")),
-    responses((status = 200, description = "The template.", body = Template))
-)]
+/// Serves `get_template`.
 pub(crate) async fn get(
     State(api): State<Shared>,
     Path(name): Path<String>,
@@ -37,13 +28,7 @@ pub(crate) async fn get(
     Ok(Json(templates::find(&records, &name)?.clone()))
 }
 
-/// Create or replace a template.
-#[utoipa::path(
-    put, path = "/v1/templates/{name}", tag = "templates", operation_id = "save_template",
-    params(("name" = String, Path, description = "The name of the template.")),
-    request_body = TemplateOptions,
-    responses((status = 200, description = "The template.", body = Template))
-)]
+/// Serves `save_template`.
 pub(crate) async fn put(
     call: Call,
     Path(name): Path<String>,
@@ -57,12 +42,7 @@ pub(crate) async fn put(
     Ok(Json(template))
 }
 
-/// Delete a template.
-#[utoipa::path(
-    delete, path = "/v1/templates/{name}", tag = "templates", operation_id = "delete_template",
-    params(("name" = String, Path, description = "The name of the template.")),
-    responses((status = 204, description = "The template is deleted."))
-)]
+/// Serves `delete_template`.
 pub(crate) async fn delete(call: Call, Path(name): Path<String>) -> Result<StatusCode, Failure> {
     call.write(|records| Ok(templates::delete(records, &name)?)).await?;
     Ok(StatusCode::NO_CONTENT)

@@ -14,7 +14,7 @@ use trilith_config::operators::{Operator, Right};
 use trilith_node::render::api::settings::Settings;
 use trilith_types::names::NodeId;
 
-use super::{all, document, documented};
+use super::all;
 use crate::access::Identity;
 use crate::api::{Api, Shared};
 use crate::door::Client;
@@ -34,8 +34,7 @@ mod web; // files, cookies, origins and WebSockets of browsers
 /// `TRILITH_BLESS=1` writes the document again.
 #[test]
 fn openapi_document_is_the_one_in_the_repository() {
-    let document = document::complete(documented().into_openapi());
-    let document = document.to_pretty_json().unwrap() + "\n";
+    let document = trilith_endpoints::document().to_pretty_json().unwrap() + "\n";
     trilith_golden::check_file("agent/daemons/api/openapi.json", &document);
 }
 

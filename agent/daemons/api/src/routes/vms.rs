@@ -15,53 +15,59 @@ pub(super) mod seed; // settings for cloud-init
 pub(crate) mod snapshots; // snapshots
 pub(super) mod trash; // deleted VMs that can be restored
 
-use axum::Json;
 use axum::http::StatusCode;
 use axum::http::header::ETAG;
 use axum::response::{IntoResponse as _, Response};
+use axum::{Json, Router};
 use trilith_cluster::records::Refusal;
 use trilith_cluster::vms::Vm;
 use trilith_cluster::vms::api::VmView;
 use trilith_cluster::vms::changes::edit::remains;
 use trilith_cluster::vms::changes::{Cluster, Draft};
 use trilith_cluster::vms::tasks::Goal;
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
+use super::handler::router;
 use crate::api::Shared;
 use crate::call::Call;
 use crate::failure::Failure;
 use crate::records::Records;
 
 /// The routes of VMs and of their trash.
-pub(super) fn routes() -> OpenApiRouter<Shared> {
-    OpenApiRouter::new()
-        .routes(routes!(list::list, create::create))
-        .routes(routes!(list::get, change::change, change::delete))
-        .routes(routes!(change::restart))
-        .routes(routes!(control::reset))
-        .routes(routes!(control::suspend))
-        .routes(routes!(control::resume))
-        .routes(routes!(certificates::enroll))
-        .routes(routes!(disk_work::relocate))
-        .routes(routes!(disk_work::detach))
-        .routes(routes!(disk_work::trash))
-        .routes(routes!(trash::put))
-        .routes(routes!(trash::list))
-        .routes(routes!(trash::restore))
-        .routes(routes!(trash::purge))
-        .routes(routes!(moves::suggestions, moves::balance))
-        .routes(routes!(console::screen))
-        .routes(routes!(moves::to_node))
-        .routes(routes!(console::console))
-        .routes(routes!(console::ticket))
-        .routes(routes!(disks::export))
-        .routes(routes!(snapshots::list, snapshots::take))
-        .routes(routes!(snapshots::delete))
-        .routes(routes!(snapshots::roll_back))
-        .routes(routes!(seed::change))
-        .routes(routes!(seed::digests))
-        .routes(routes!(attach::attach, attach::detach))
+pub(super) fn routes() -> Router<Shared> {
+    router! {
+        list_vms => list::list,
+        create_vms => create::create,
+        get_vm => list::get,
+        change_vm => change::change,
+        delete_vm => change::delete,
+        restart_vm => change::restart,
+        reset_vm => control::reset,
+        suspend_vm => control::suspend,
+        resume_vm => control::resume,
+        enroll_vm => certificates::enroll,
+        move_disk => disk_work::relocate,
+        detach_disk => disk_work::detach,
+        trash_disk => disk_work::trash,
+        trash_vm => trash::put,
+        list_trash => trash::list,
+        restore_vm => trash::restore,
+        purge_vm => trash::purge,
+        get_balancing => moves::suggestions,
+        balance_vms => moves::balance,
+        connect_screen => console::screen,
+        move_vm => moves::to_node,
+        connect_console => console::console,
+        create_ticket => console::ticket,
+        export_disk => disks::export,
+        list_snapshots => snapshots::list,
+        take_snapshot => snapshots::take,
+        delete_snapshot => snapshots::delete,
+        roll_back_vm => snapshots::roll_back,
+        change_seed => seed::change,
+        key_seed_digests => seed::digests,
+        attach_volume => attach::attach,
+        detach_volume => attach::detach,
+    }
 }
 
 /// Replaces the record of a VM by the one that `edit` makes of it. The task has the action `VERB NAME`.

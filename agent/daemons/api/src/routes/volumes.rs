@@ -7,17 +7,15 @@ pub(super) mod trash; // deleted volumes
 use axum::extract::State;
 use axum::http::{HeaderMap, Uri};
 use axum::response::Response;
-use axum::{Extension, Json};
+use axum::{Extension, Json, Router};
 use serde_json::Value;
-use trilith_cluster::vms::api::Problem;
 use trilith_cluster::vms::changes::volumes as rules;
 use trilith_cluster::vms::changes::volumes::{find, ready, unused, user, views};
 use trilith_cluster::vms::volume::{ResizeVolume, Volume, VolumeList, VolumeView};
 use trilith_protocol::volumes::Command;
 use trilith_types::vms::volumes;
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
+use super::handler::router;
 use crate::api::Shared;
 use crate::backups::groups;
 use crate::call::Call;
@@ -28,31 +26,27 @@ use crate::request::{Patch, Path};
 use crate::transfer::download;
 
 /// The routes with their documentation.
-pub(super) fn routes() -> OpenApiRouter<Shared> {
-    OpenApiRouter::new()
-        .routes(routes!(list, create::create))
-        .routes(routes!(get, resize, trash::purge))
-        .routes(routes!(export, create::import))
-        .routes(routes!(trash::put))
-        .routes(routes!(trash::restore))
-        .routes(routes!(rename::rename))
+pub(super) fn routes() -> Router<Shared> {
+    router! {
+        list_volumes => list,
+        create_volume => create::create,
+        get_volume => get,
+        resize_volume => resize,
+        delete_volume => trash::purge,
+        export_volume => export,
+        import_volume => create::import,
+        trash_volume => trash::put,
+        restore_volume => trash::restore,
+        rename_volume => rename::rename,
+    }
 }
 
-/// List the volumes.
-#[utoipa::path(
-    get, path = "/v1/volumes", tag = "volumes", operation_id = "list_volumes",
-    responses((status = 200, description = "All volumes, sorted by name.", body = VolumeList))
-)]
+/// Serves `list_volumes`.
 pub(crate) async fn list(State(api): State<Shared>) -> Result<Json<VolumeList>, Failure> {
     Ok(Json(VolumeList { volumes: views(&api.records()?.snapshot) }))
 }
 
-/// Show a volume.
-#[utoipa::path(
-    get, path = "/v1/volumes/{name}", tag = "volumes", operation_id = "get_volume",
-    params(("name" = String, Path, description = "The name of the volume.")),
-    responses((status = 200, description = "The volume.", body = VolumeView))
-)]
+/// Serves `get_volume`.
 pub(crate) async fn get(
     State(api): State<Shared>,
     Path(name): Path<String>,
@@ -62,15 +56,7 @@ pub(crate) async fn get(
     Ok(Json(volume.view(user(&records, volume))))
 }
 
-/// Extend a volume.
-///
-/// A running VM that has it sees the new size a moment later.
-#[utoipa::path(
-    patch, path = "/v1/volumes/{name}", tag = "volumes", operation_id = "resize_volume",
-    params(("name" = String, Path, description = "The name of the volume.")),
-    request_body = ResizeVolume,
-    responses((status = 200, description = "The volume.", body = VolumeView))
-)]
+/// Serves `resize_volume`.
 pub(crate) async fn resize(
     call: Call,
     Path(name): Path<String>,
@@ -107,19 +93,7 @@ pub(crate) async fn resize(
     .await
 }
 
-/// Read a volume that no VM has.
-///
-/// The answer is the raw content. If the volume is attached or changed meanwhile, the connection ends before the last byte.
-/// With `Accept: application/vnd.trilith.extents`, the answer has only the extents with data.
-#[utoipa::path(
-    get, path = "/v1/volumes/{name}/content", tag = "volumes", operation_id = "export_volume",
-    params(("name" = String, Path, description = "The name of the volume.")),
-    responses(
-        (status = 200, description = "The content.", body = Vec<u8>, content_type = "application/octet-stream"),
-        (status = 307, description = "A coordinator answers: `Location` has its URL."),
-        (status = 409, description = "A VM has the volume.", body = Problem, content_type = "application/problem+json"),
-    )
-)]
+/// Serves `export_volume`.
 pub(crate) async fn export(
     State(api): State<Shared>,
     Path(name): Path<String>,

@@ -8,6 +8,7 @@ use trilith_cluster::access::sign_ins::LIFETIME;
 use trilith_cluster::records::Transaction;
 use trilith_cluster::records::format::THIRTEENTH;
 use trilith_config::secrets::Secret;
+use trilith_endpoints::{Declaration as _, set_cookie};
 
 use crate::access::{bearer_text, last};
 use crate::call::Call;
@@ -15,7 +16,7 @@ use crate::failure::Failure;
 use crate::sign_ins;
 
 /// POST with a token signs in, and DELETE signs out.
-pub(crate) const PATH: &str = "/sign-in";
+pub(crate) const PATH: &str = set_cookie::ENDPOINT.path;
 /// With this prefix, other hosts of the domain cannot set the cookie (RFC 6265bis, 4.1.3).
 const NAME: &str = "__Host-trilith=";
 

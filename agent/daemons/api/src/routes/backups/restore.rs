@@ -4,7 +4,7 @@ use axum::Json;
 use trilith_cluster::backups::api::{MissingVm, RestoreBackup, RestoredState};
 use trilith_cluster::backups::changes::request::Requested;
 use trilith_cluster::backups::changes::restore::{has_object, is_empty, is_restoring, state};
-use trilith_cluster::backups::jobs::{JobView, Work};
+use trilith_cluster::backups::jobs::Work;
 use trilith_cluster::backups::orders::Order;
 use trilith_cluster::backups::{STATE, State};
 use trilith_cluster::vms::api::Fault;
@@ -19,21 +19,7 @@ use crate::pools;
 use crate::request::{Optional, Path};
 use crate::routes::images::upload::is_idle;
 
-/// Restore a VM, one of its disks, a volume or an image.
-///
-/// Without `replace`, nothing that exists changes. The result appears when the job is done.
-#[utoipa::path(
-    post, path = "/v1/targets/{target}/backups/{id}/restore", tag = "backups", operation_id = "restore_backup",
-    params(
-        ("target" = String, Path, description = "The name of the target."),
-        ("id" = String, Path, description = "The ID of the backup."),
-    ),
-    request_body = Option<RestoreBackup>,
-    responses(
-        (status = 200, description = "The job that would be created.", body = JobView),
-        (status = 201, description = "The job.", body = JobView),
-    )
-)]
+/// Serves `restore_backup`.
 pub(super) async fn restore(
     call: Call,
     Path((target, id)): Path<(String, String)>,
@@ -55,17 +41,7 @@ pub(super) async fn restore(
     store(&call, job).await
 }
 
-/// Restore the records of a cluster.
-///
-/// A cluster without VMs and networks gets the networks, templates, people, peers and revoked operators from a backup of `_state`.
-#[utoipa::path(
-    post, path = "/v1/targets/{target}/backups/{id}/records", tag = "backups", operation_id = "restore_records",
-    params(
-        ("target" = String, Path, description = "The name of the target."),
-        ("id" = String, Path, description = "The ID of the backup."),
-    ),
-    responses((status = 200, description = "The VMs that are left to restore.", body = RestoredState))
-)]
+/// Serves `restore_records`.
 pub(super) async fn records(
     call: Call,
     Path((target, id)): Path<(String, String)>,

@@ -13,7 +13,7 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tracing::warn;
 use trilith_cluster::vms::Image;
-use trilith_cluster::vms::api::{CaptureImage, CaptureNews, Problem};
+use trilith_cluster::vms::api::{CaptureImage, CaptureNews};
 use trilith_cluster::vms::changes::images;
 use trilith_host::task::spawn;
 use trilith_protocol::volumes::Command;
@@ -45,23 +45,7 @@ struct Capture {
     copied: u64,
 }
 
-/// Make an image from a disk of a VM.
-///
-/// The VM may run. The answer has a line of JSON every few seconds, and the last one has the image or the error. The work
-/// continues if the client disconnects.
-#[utoipa::path(
-    post, path = "/v1/vms/{name}/disks/{number}/image", tag = "images", operation_id = "capture_image",
-    params(
-        ("name" = String, Path, description = "The name of the VM."),
-        ("number" = usize, Path, minimum = 1, description = "The number of the disk, from 1."),
-    ),
-    request_body = CaptureImage,
-    responses(
-        (status = 200, description = "The progress, and then the result.", body = CaptureNews, content_type = "application/x-ndjson"),
-        (status = 204, description = "With `plan`: the name is free."),
-        (status = 409, description = "There is such an image already.", body = Problem, content_type = "application/problem+json"),
-    )
-)]
+/// Serves `capture_image`.
 pub(crate) async fn post(
     call: Call,
     Path((name, number)): Path<(String, usize)>,

@@ -8,7 +8,6 @@ use tracing::warn;
 use trilith_cluster::records::Transaction;
 use trilith_cluster::records::format::{FORMAT, THIRTEENTH};
 use trilith_cluster::vms::Image;
-use trilith_cluster::vms::api::Problem;
 use trilith_cluster::vms::changes::images;
 use trilith_cluster::vms::file::SOURCE;
 use trilith_protocol::volumes::Command;
@@ -24,29 +23,7 @@ use crate::request::Path;
 use crate::transfer::sparse::{Sparse, is_interrupted, resumable};
 use crate::transfer::upload::{Upload, is_open, storage, unresumable};
 
-/// Add an image.
-///
-/// The body is the file of the image as it is: raw, qcow2, VMDK, VHDX or ISO. The answer comes when the image can be used.
-#[utoipa::path(
-    put, path = "/v1/images/{name}", tag = "images", operation_id = "add_image",
-    params(
-        ("name" = String, Path, description = "The name of the new image."),
-        ("Trilith-Upload" = Option<String>, Header, description = "`DIGEST SIZE KIND`: the body consists of extents, and the upload can continue. With `plan`, the answer is 204 with `Trilith-Offset`."),
-        ("Trilith-Offset" = Option<String>, Header, description = "The position in the file at which such an upload continues."),
-        ("Trilith-Source" = Option<String>, Header, description = "The `source` of the image. It is kept if all nodes know this field."),
-        ("Trilith-Raw" = Option<String>, Header, description = "`yes`: the file is a raw disk, even if its content is unknown or seems cut short."),
-        ("Digest" = Option<String>, Header, description = "The SHA-256 that the file must have, as `sha-256=BASE64` (RFC 3230)."),
-    ),
-    request_body(content = Vec<u8>, content_type = "application/octet-stream", description = "The file."),
-    responses(
-        (status = 201, description = "The image.", body = Image),
-        (status = 204, description = "With `plan`: the name is free."),
-        (status = 423, description = "With `Trilith-Upload`: an earlier request is still running.", body = Problem, content_type = "application/problem+json"),
-        (status = 411, description = "The header `Content-Length` is missing.", body = Problem, content_type = "application/problem+json"),
-        (status = 400, description = "The file is no usable image.", body = Problem, content_type = "application/problem+json"),
-        (status = 409, description = "There is such an image already.", body = Problem, content_type = "application/problem+json"),
-    )
-)]
+/// Serves `add_image`.
 pub(crate) async fn put(
     call: Call,
     Path(name): Path<String>,

@@ -31,20 +31,7 @@ static WRITERS: Permits = Permits(4);
 /// The name of the VM, the ID of the round and the number of the disk.
 pub(super) type Place = (String, String, NonZeroUsize);
 
-/// Write data to a disk of an import.
-///
-/// The body is the output of `rbd export-diff` or of `rbd export --export-format 2`. It must lead from the base of the round
-/// to its snapshot. Several requests can each bring a part. After an error, the round cannot be completed.
-#[utoipa::path(
-    put, path = "/v1/imports/{name}/rounds/{round}/disks/{number}", tag = "imports", operation_id = "write_import",
-    params(
-        ("name" = String, Path, description = "The name of the VM."),
-        ("round" = String, Path, description = "The ID of the round."),
-        ("number" = usize, Path, minimum = 1, description = "The number of the disk, from 1."),
-    ),
-    request_body(content = Vec<u8>, content_type = "application/octet-stream", description = "The export."),
-    responses((status = 200, description = "The data is stored.", body = Import))
-)]
+/// Serves `write_import`.
 pub(super) async fn write(
     call: Call,
     Path(place): Path<Place>,
@@ -74,16 +61,7 @@ pub(super) async fn write(
     advance(&call, &place, Progress::Written, size).await.map(Json)
 }
 
-/// Confirm that a disk of an import has all data of the round.
-#[utoipa::path(
-    post, path = "/v1/imports/{name}/rounds/{round}/disks/{number}/seal", tag = "imports", operation_id = "seal_import",
-    params(
-        ("name" = String, Path, description = "The name of the VM."),
-        ("round" = String, Path, description = "The ID of the round."),
-        ("number" = usize, Path, minimum = 1, description = "The number of the disk, from 1."),
-    ),
-    responses((status = 200, description = "The import.", body = Import))
-)]
+/// Serves `seal_import`.
 pub(super) async fn seal(call: Call, Path(place): Path<Place>) -> Result<Json<Import>, Failure> {
     advance(&call, &place, Progress::Sealed, None).await.map(Json)
 }

@@ -21,26 +21,7 @@ use crate::request::{Path, Strict};
 use crate::transfer::patient::patient;
 use crate::transfer::sparse::Sparse;
 
-/// Fill a disk of an import from a file.
-///
-/// The body consists of extents, as for an image. The disk is sealed at its end. A later round with the same file continues
-/// the upload.
-#[utoipa::path(
-    put, path = "/v1/imports/{name}/rounds/{round}/disks/{number}/content", tag = "imports", operation_id = "fill_import",
-    params(
-        ("name" = String, Path, description = "The name of the VM."),
-        ("round" = String, Path, description = "The ID of the round."),
-        ("number" = usize, Path, minimum = 1, description = "The number of the disk, from 1."),
-        ("Trilith-Upload" = String, Header, description = "`DIGEST SIZE KIND`. With `plan`, the answer is 204 with `Trilith-Offset`: the end of the last stored extent, or more than the size if the disk is complete."),
-        ("Trilith-Offset" = Option<String>, Header, description = "The position in the file at which the upload continues."),
-        ("Trilith-More" = Option<String>, Header, description = "With any value: further requests bring more extents, and the disk is not sealed."),
-    ),
-    request_body(content = Vec<u8>, content_type = "application/octet-stream", description = "The extents."),
-    responses(
-        (status = 200, description = "The data is stored.", body = Import),
-        (status = 204, description = "With `plan`: the upload can begin or continue."),
-    )
-)]
+/// Serves `fill_import`.
 pub(super) async fn fill(
     call: Call,
     Path(place): Path<Place>,
@@ -89,16 +70,7 @@ async fn store(
     Ok(Json(import).into_response())
 }
 
-/// Set the UEFI variables and the state of the TPM of an import.
-#[utoipa::path(
-    put, path = "/v1/imports/{name}/rounds/{round}/firmware", tag = "imports", operation_id = "set_import_firmware",
-    params(
-        ("name" = String, Path, description = "The name of the VM."),
-        ("round" = String, Path, description = "The ID of the round."),
-    ),
-    request_body = ImportFirmware,
-    responses((status = 204, description = "The state is stored."))
-)]
+/// Serves `set_import_firmware`.
 pub(super) async fn set_firmware(
     call: Call,
     Path((name, round)): Path<(String, String)>,

@@ -9,16 +9,7 @@ use crate::call::Call;
 use crate::failure::Failure;
 use crate::request::{Path, Strict};
 
-/// Add a rule to the ACL of a managed network.
-///
-/// The first matching rule that accepts or drops decides about a new connection across the border of the network. Without
-/// one, the connection passes.
-#[utoipa::path(
-    post, path = "/v1/networks/{name}/acl", tag = "networks", operation_id = "add_acl_rule",
-    params(("name" = String, Path, description = "The name of the network.")),
-    request_body = NewAclRule,
-    responses((status = 200, description = "The network.", body = NetworkView))
-)]
+/// Serves `add_acl_rule`.
 pub(super) async fn add(
     call: Call,
     Path(name): Path<String>,
@@ -27,15 +18,7 @@ pub(super) async fn add(
     edit(&call, name, |it, name| it.network_mut(name)?.add_rule(&request)).await
 }
 
-/// Remove a rule from the ACL of a network.
-#[utoipa::path(
-    delete, path = "/v1/networks/{name}/acl/{rule}", tag = "networks", operation_id = "remove_acl_rule",
-    params(
-        ("name" = String, Path, description = "The name of the network."),
-        ("rule" = String, Path, description = "The name of the rule."),
-    ),
-    responses((status = 200, description = "The network.", body = NetworkView))
-)]
+/// Serves `remove_acl_rule`.
 pub(super) async fn remove(
     call: Call,
     Path((name, rule)): Path<(String, NetName)>,

@@ -12,21 +12,12 @@ use crate::call::Call;
 use crate::failure::Failure;
 use crate::request::{Path, Strict};
 
-/// List the security groups.
-#[utoipa::path(
-    get, path = "/v1/security-groups", tag = "networks", operation_id = "list_security_groups",
-    responses((status = 200, description = "All groups, sorted by name.", body = GroupList))
-)]
+/// Serves `list_security_groups`.
 pub(super) async fn list(State(api): State<Shared>) -> Result<Json<GroupList>, Failure> {
     Ok(Json(GroupList { groups: api.records()?.networks.groups.values().cloned().collect() }))
 }
 
-/// Show a security group.
-#[utoipa::path(
-    get, path = "/v1/security-groups/{name}", tag = "networks", operation_id = "get_security_group",
-    params(("name" = String, Path, description = "The name of the group.")),
-    responses((status = 200, description = "The group.", body = Group))
-)]
+/// Serves `get_security_group`.
 pub(super) async fn get(
     State(api): State<Shared>,
     Path(name): Path<String>,
@@ -34,15 +25,7 @@ pub(super) async fn get(
     find(&api.records()?.networks, &name)
 }
 
-/// Create a security group, or replace its rules.
-///
-/// Connections that are open stay open.
-#[utoipa::path(
-    put, path = "/v1/security-groups/{name}", tag = "networks", operation_id = "save_security_group",
-    params(("name" = String, Path, description = "The name of the group.")),
-    request_body = GroupRules,
-    responses((status = 200, description = "The group.", body = Group))
-)]
+/// Serves `save_security_group`.
 pub(super) async fn put(
     call: Call,
     Path(name): Path<String>,
@@ -52,12 +35,7 @@ pub(super) async fn put(
     find(&change(&call, |it, _| it.put_group(&name, &rules)).await?, name.as_str())
 }
 
-/// Delete a security group that nothing refers to.
-#[utoipa::path(
-    delete, path = "/v1/security-groups/{name}", tag = "networks", operation_id = "delete_security_group",
-    params(("name" = String, Path, description = "The name of the group.")),
-    responses((status = 204, description = "The group is deleted."))
-)]
+/// Serves `delete_security_group`.
 pub(super) async fn delete(call: Call, Path(name): Path<String>) -> Result<StatusCode, Failure> {
     let name = parse(name)?;
     change(&call, |it, records| it.remove_group(&name, &records.all_vms())).await?;

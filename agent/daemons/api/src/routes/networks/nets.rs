@@ -15,11 +15,7 @@ use crate::call::Call;
 use crate::failure::Failure;
 use crate::request::{Patch, Path, Strict};
 
-/// List the networks.
-#[utoipa::path(
-    get, path = "/v1/networks", tag = "networks", operation_id = "list_networks",
-    responses((status = 200, description = "All networks, sorted by name.", body = NetworkList))
-)]
+/// Serves `list_networks`.
 pub(super) async fn list(State(api): State<Shared>) -> Result<Json<NetworkList>, Failure> {
     let records = api.records()?;
     let networks = records
@@ -39,12 +35,7 @@ pub(super) async fn list(State(api): State<Shared>) -> Result<Json<NetworkList>,
     }))
 }
 
-/// Show a network.
-#[utoipa::path(
-    get, path = "/v1/networks/{name}", tag = "networks", operation_id = "get_network",
-    params(("name" = String, Path, description = "The name of the network.")),
-    responses((status = 200, description = "The network.", body = NetworkView))
-)]
+/// Serves `get_network`.
 pub(super) async fn get(
     State(api): State<Shared>,
     Path(name): Path<String>,
@@ -52,13 +43,7 @@ pub(super) async fn get(
     find(&api.records()?.networks, &name, &api.settings.site)
 }
 
-/// Create a network.
-#[utoipa::path(
-    put, path = "/v1/networks/{name}", tag = "networks", operation_id = "create_network",
-    params(("name" = String, Path, description = "The name of the network.")),
-    request_body = NewNetwork,
-    responses((status = 200, description = "The new network.", body = NetworkView))
-)]
+/// Serves `create_network`.
 pub(super) async fn put(
     call: Call,
     Path(name): Path<String>,
@@ -67,13 +52,7 @@ pub(super) async fn put(
     edit(&call, name, |it, name| it.add_network(name, &request, &call.api.settings.site)).await
 }
 
-/// Give a managed network another way out, or another DNS domain.
-#[utoipa::path(
-    patch, path = "/v1/networks/{name}", tag = "networks", operation_id = "change_network",
-    params(("name" = String, Path, description = "The name of the network.")),
-    request_body = ChangeNetwork,
-    responses((status = 200, description = "The network.", body = NetworkView))
-)]
+/// Serves `change_network`.
 pub(super) async fn patch(
     call: Call,
     Path(name): Path<String>,
@@ -87,12 +66,7 @@ pub(super) async fn patch(
     .await
 }
 
-/// Delete a network in which no VM has a card.
-#[utoipa::path(
-    delete, path = "/v1/networks/{name}", tag = "networks", operation_id = "delete_network",
-    params(("name" = String, Path, description = "The name of the network.")),
-    responses((status = 204, description = "The network is deleted."))
-)]
+/// Serves `delete_network`.
 pub(super) async fn delete(call: Call, Path(name): Path<String>) -> Result<StatusCode, Failure> {
     let name = parse(name)?;
     change(&call, |it, records| it.remove_network(&name, &records.all_vms())).await?;

@@ -22,13 +22,7 @@ pub(super) struct Question {
     protocol: Option<String>,
 }
 
-/// List the ports.
-///
-/// A VM has a port for each card in a network. `spec.nics` of the VM sets its groups and addresses.
-#[utoipa::path(
-    get, path = "/v1/ports", tag = "networks", operation_id = "list_ports",
-    responses((status = 200, description = "All ports, also those of VMs in the trash.", body = PortList))
-)]
+/// Serves `list_ports`.
 pub(super) async fn list(State(api): State<Shared>) -> Result<Json<PortList>, Failure> {
     let records = api.records()?;
     let catalog = catalog((*records.networks).clone(), &records);
@@ -46,18 +40,7 @@ pub(super) async fn list(State(api): State<Shared>) -> Result<Json<PortList>, Fa
     Ok(Json(PortList { ports }))
 }
 
-/// Explain the way of a packet.
-///
-/// The answer follows from the records. No packet is sent.
-#[utoipa::path(
-    get, path = "/v1/network-way", tag = "networks", operation_id = "explain_network_way",
-    params(
-        ("from" = String, Query, description = "The VM that opens the connection, or an address outside of the cluster."),
-        ("to" = String, Query, description = "A VM or an address."),
-        ("protocol" = Option<String>, Query, description = "`icmp`, which is the default, or such as `tcp:443`."),
-    ),
-    responses((status = 200, description = "The way, and where the packet is dropped.", body = Way))
-)]
+/// Serves `explain_network_way`.
 pub(super) async fn way(
     State(api): State<Shared>,
     Params(Question { from, to, protocol }): Params<Question>,

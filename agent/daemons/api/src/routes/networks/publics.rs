@@ -14,11 +14,7 @@ use crate::call::Call;
 use crate::failure::Failure;
 use crate::request::{Path, Strict};
 
-/// List the public addresses.
-#[utoipa::path(
-    get, path = "/v1/public-addresses", tag = "networks", operation_id = "list_public_addresses",
-    responses((status = 200, description = "All public addresses, sorted by name.", body = PublicList))
-)]
+/// Serves `list_public_addresses`.
 pub(super) async fn list(State(api): State<Shared>) -> Result<Json<PublicList>, Failure> {
     let records = api.records()?;
     let catalog = catalog((*records.networks).clone(), &records);
@@ -27,13 +23,7 @@ pub(super) async fn list(State(api): State<Shared>) -> Result<Json<PublicList>, 
     }))
 }
 
-/// Create a public address.
-#[utoipa::path(
-    put, path = "/v1/public-addresses/{name}", tag = "networks", operation_id = "create_public_address",
-    params(("name" = String, Path, description = "The name of the public address.")),
-    request_body = NewPublic,
-    responses((status = 200, description = "The new public address.", body = PublicView))
-)]
+/// Serves `create_public_address`.
 pub(super) async fn put(
     call: Call,
     Path(name): Path<String>,
@@ -48,12 +38,7 @@ pub(super) async fn put(
     public.ok_or_else(|| Failure::missing("public address", name.as_str()))
 }
 
-/// Delete a public address.
-#[utoipa::path(
-    delete, path = "/v1/public-addresses/{name}", tag = "networks", operation_id = "delete_public_address",
-    params(("name" = String, Path, description = "The name of the public address.")),
-    responses((status = 204, description = "The public address is deleted."))
-)]
+/// Serves `delete_public_address`.
 pub(super) async fn delete(call: Call, Path(name): Path<String>) -> Result<StatusCode, Failure> {
     let name = parse(name)?;
     change(&call, |it, _| it.remove_public(&name)).await?;

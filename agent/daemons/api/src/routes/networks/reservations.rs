@@ -11,13 +11,7 @@ use crate::call::Call;
 use crate::failure::Failure;
 use crate::request::{Path, Strict};
 
-/// Reserve an address of a network.
-#[utoipa::path(
-    post, path = "/v1/networks/{name}/reservations", tag = "networks", operation_id = "reserve_address",
-    params(("name" = String, Path, description = "The name of the network.")),
-    request_body = Reservation,
-    responses((status = 200, description = "The network.", body = NetworkView))
-)]
+/// Serves `reserve_address`.
 pub(super) async fn add(
     call: Call,
     Path(name): Path<String>,
@@ -26,15 +20,7 @@ pub(super) async fn add(
     edit(&call, name, |it, name| it.reserve(name, request)).await
 }
 
-/// End the reservation of an address.
-#[utoipa::path(
-    delete, path = "/v1/networks/{name}/reservations/{address}", tag = "networks", operation_id = "release_address",
-    params(
-        ("name" = String, Path, description = "The name of the network."),
-        ("address" = String, Path, description = "The reserved address."),
-    ),
-    responses((status = 200, description = "The network.", body = NetworkView))
-)]
+/// Serves `release_address`.
 pub(super) async fn remove(
     call: Call,
     Path((name, address)): Path<(String, IpAddr)>,

@@ -2,7 +2,7 @@
 
 use axum::Json;
 use axum::response::Response;
-use trilith_cluster::vms::api::{DrainNode, NodeView, Problem, VmList};
+use trilith_cluster::vms::api::{DrainNode, NodeView};
 use trilith_cluster::vms::changes::drain::{begin, end};
 use trilith_cluster::vms::tasks::Goal;
 use trilith_types::names::NodeId;
@@ -14,22 +14,7 @@ use crate::failure::Failure;
 use crate::records::Records;
 use crate::request::{Optional, Path};
 
-/// Drain a node.
-///
-/// The node gets no VMs any more, and its VMs move to other nodes, one after the other. If one of them cannot move,
-/// nothing changes, and the answer has the reasons.
-#[utoipa::path(
-    post, path = "/v1/nodes/{name}/drain", tag = "nodes", operation_id = "drain_node",
-    params(
-        ("name" = String, Path, description = "The name of the node."),
-    ),
-    request_body = Option<DrainNode>,
-    responses(
-        (status = 200, description = "The VMs as they would move.", body = VmList),
-        (status = 202, description = "The VMs that move.", body = VmList),
-        (status = 409, description = "A VM cannot move.", body = Problem, content_type = "application/problem+json"),
-    )
-)]
+/// Serves `drain_node`.
 pub(crate) async fn drain(
     call: Call,
     Path(name): Path<String>,
@@ -40,15 +25,7 @@ pub(crate) async fn drain(
     Ok(call.change((&format!("drain {name}"), Goal::Moved), draft).await?.all())
 }
 
-/// End the drain of a node.
-///
-/// The node can have VMs again. Those that have moved stay where they are, and those that still wait for their move stay
-/// on the node.
-#[utoipa::path(
-    post, path = "/v1/nodes/{name}/undrain", tag = "nodes", operation_id = "undrain_node",
-    params(("name" = String, Path, description = "The name of the node.")),
-    responses((status = 200, description = "The node.", body = NodeView))
-)]
+/// Serves `undrain_node`.
 pub(crate) async fn undrain(
     call: Call,
     Path(name): Path<String>,

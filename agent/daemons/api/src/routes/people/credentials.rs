@@ -10,7 +10,7 @@ use trilith_cluster::access::people::api::{
 };
 use trilith_cluster::access::people::{self, Credentials, User, codes};
 use trilith_cluster::access::sign_ins::{Holder, SignIn};
-use trilith_cluster::vms::api::{Fault, Problem};
+use trilith_cluster::vms::api::Fault;
 use trilith_config::secrets::Secret;
 use trilith_config::secrets::sealing::Sealer;
 use trilith_types::names::hex;
@@ -28,14 +28,7 @@ use crate::sign_ins;
 const WRONG: &str = "the name, the password or the code is wrong, or the code was used already: \
                      try again with the next code, or with a recovery code";
 
-/// Show an invitation.
-///
-/// Each answer has a new key for TOTP. So the link does not reveal the key that the person has chosen.
-#[utoipa::path(
-    post, path = "/v1/invitation", tag = "access", operation_id = "open_invitation",
-    request_body = OpenInvitation,
-    responses((status = 200, description = "The invitation, which stays valid.", body = UserInvitation))
-)]
+/// Serves `open_invitation`.
 pub(super) async fn open(
     State(api): State<Shared>,
     Strict(request): Strict<OpenInvitation>,
@@ -46,14 +39,7 @@ pub(super) async fn open(
     Ok(Json(UserInvitation { name, role, totp, uri: uri.into() }))
 }
 
-/// Accept an invitation, and sign in.
-///
-/// Only this answer contains the recovery codes.
-#[utoipa::path(
-    post, path = "/v1/invitation/accept", tag = "access", operation_id = "accept_invitation",
-    request_body = AcceptInvitation,
-    responses((status = 200, description = "The sign-in.", body = SignedIn))
-)]
+/// Serves `accept_invitation`.
 pub(super) async fn accept(
     State(api): State<Shared>,
     Extension(client): Extension<Client>,
@@ -84,17 +70,7 @@ pub(super) async fn accept(
     .await
 }
 
-/// Sign in with a password and a code.
-///
-/// The sign-in lasts 12 hours. Each code is accepted once.
-#[utoipa::path(
-    post, path = "/v1/sign-in", tag = "access", operation_id = "sign_in",
-    request_body = SignInRequest,
-    responses(
-        (status = 200, description = "The sign-in.", body = SignedIn),
-        (status = 429, description = "Too many tries from this address are waiting.", body = Problem, content_type = "application/problem+json"),
-    )
-)]
+/// Serves `sign_in`.
 pub(super) async fn sign_in(
     State(api): State<Shared>,
     Extension(client): Extension<Client>,
@@ -116,17 +92,7 @@ pub(super) async fn sign_in(
     Ok(sign_ins::answer(signed, cookie))
 }
 
-/// Change the password of the person who is signed in.
-///
-/// The other sign-ins of the person end.
-#[utoipa::path(
-    put, path = "/v1/password", tag = "access", operation_id = "change_password",
-    request_body = ChangePassword,
-    responses(
-        (status = 204, description = "The password is changed."),
-        (status = 429, description = "Too many tries from this address are waiting.", body = Problem, content_type = "application/problem+json"),
-    )
-)]
+/// Serves `change_password`.
 pub(super) async fn change(
     call: Call,
     Strict(request): Strict<ChangePassword>,

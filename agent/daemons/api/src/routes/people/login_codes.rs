@@ -14,17 +14,7 @@ use crate::records::retry;
 use crate::request::Strict;
 use crate::sign_ins;
 
-/// Ask for a login code, and then for its sign-in.
-///
-/// Repeat the request with the same secret until a person has confirmed the code.
-#[utoipa::path(
-    post, path = "/v1/login-code", tag = "access", operation_id = "ask_login_code",
-    request_body = AskLogin,
-    responses(
-        (status = 200, description = "The sign-in, with its token.", body = SignedIn),
-        (status = 202, description = "The code, which is not yet confirmed.", body = LoginCode),
-    )
-)]
+/// Serves `ask_login_code`.
 pub(super) async fn ask(
     call: Call,
     Strict(request): Strict<AskLogin>,
@@ -48,14 +38,7 @@ pub(super) async fn ask(
     .await
 }
 
-/// Confirm a login code.
-///
-/// The command that shows it gets a sign-in of the same holder, which ends at the same time as that of this request.
-#[utoipa::path(
-    post, path = "/v1/login-code/confirm", tag = "access", operation_id = "confirm_login_code",
-    request_body = ConfirmLogin,
-    responses((status = 204, description = "The code is confirmed for two minutes."))
-)]
+/// Serves `confirm_login_code`.
 pub(super) async fn confirm(
     call: Call,
     Strict(request): Strict<ConfirmLogin>,

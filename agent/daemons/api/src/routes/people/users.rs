@@ -5,7 +5,6 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
 use serde_json::Value;
-use trilith_cluster::access::endings::DependentList;
 use trilith_cluster::access::people::api::{ChangeUser, InviteUser, ResetUser, UserList, UserView};
 use trilith_cluster::access::people::{self, Invitation, User};
 use trilith_config::secrets::Secret;
@@ -14,33 +13,19 @@ use super::credentials::sealer;
 use crate::access::Outcome;
 use crate::api::{Shared, now, random};
 use crate::call::Call;
-use crate::ending::{EndingCall, Keep};
+use crate::ending::EndingCall;
 use crate::failure::Failure;
 use crate::records::Records;
 use crate::request::{Patch, Path, Strict};
 
-/// List the people who have a password or an invitation.
-#[utoipa::path(
-    get, path = "/v1/users", tag = "access", operation_id = "list_users",
-    responses((status = 200, description = "All people, sorted by name.", body = UserList))
-)]
+/// Serves `list_users`.
 pub(super) async fn list(State(api): State<Shared>) -> Result<Json<UserList>, Failure> {
     let (records, now) = (api.records()?, now());
     let users = records.users.values().map(|it| it.value.view(&records, None, now)).collect();
     Ok(Json(UserList { users }))
 }
 
-/// Invite a person.
-///
-/// Only this answer contains the link, at which the person chooses a password and a second factor.
-#[utoipa::path(
-    post, path = "/v1/users", tag = "access", operation_id = "invite_user",
-    request_body = InviteUser,
-    responses(
-        (status = 200, description = "The person who would be invited.", body = UserView),
-        (status = 201, description = "The person, with the link.", body = UserView),
-    )
-)]
+/// Serves `invite_user`.
 pub(super) async fn invite(
     call: Call,
     Strict(request): Strict<InviteUser>,
@@ -59,16 +44,7 @@ pub(super) async fn invite(
     Ok((status, Extension(outcome), Json(shown)).into_response())
 }
 
-/// Change the role of a person.
-///
-/// The sign-ins of the person get the new role at once, and their consoles are closed. With a lower role, the tokens,
-/// accounts and invitations that have come from the person end.
-#[utoipa::path(
-    patch, path = "/v1/users/{name}", tag = "access", operation_id = "change_user",
-    params(("name" = String, Path, description = "The name of the person."), Keep),
-    request_body = ChangeUser,
-    responses((status = 200, description = "The person.", body = UserView))
-)]
+/// Serves `change_user`.
 pub(super) async fn change(
     call: EndingCall,
     Path(name): Path<String>,
@@ -82,16 +58,7 @@ pub(super) async fn change(
     Ok((outcome, Json(UserView { dependents: Some(dependents), ..user })).into_response())
 }
 
-/// Invite a person again.
-///
-/// The password, the second factor, the sign-ins and an earlier link are no longer valid. The tokens, accounts and
-/// invitations that have come from the person end.
-#[utoipa::path(
-    post, path = "/v1/users/{name}/reset", tag = "access", operation_id = "reset_user",
-    params(("name" = String, Path, description = "The name of the person."), Keep),
-    request_body = ResetUser,
-    responses((status = 200, description = "The person, with the link.", body = UserView))
-)]
+/// Serves `reset_user`.
 pub(super) async fn reset(
     call: EndingCall,
     Path(name): Path<String>,
@@ -104,17 +71,7 @@ pub(super) async fn reset(
     Ok((outcome, Json(UserView { dependents: Some(dependents), ..user })).into_response())
 }
 
-/// Delete a person.
-///
-/// The sign-ins of the person end, and so do the tokens, accounts and invitations that have come from the person.
-#[utoipa::path(
-    delete, path = "/v1/users/{name}", tag = "access", operation_id = "delete_user",
-    params(("name" = String, Path, description = "The name of the person."), Keep),
-    responses(
-        (status = 200, description = "The plan: the tokens, accounts and invitations that depend on it.", body = DependentList),
-        (status = 204, description = "The person is deleted."),
-    )
-)]
+/// Serves `delete_user`.
 pub(super) async fn delete(
     call: EndingCall,
     Path(name): Path<String>,

@@ -5,9 +5,9 @@ use axum::http::request::Builder;
 use trilith_cluster::access::Role;
 use trilith_cluster::access::operators::RevokedOperator;
 use trilith_cluster::access::people::{Invitation, User};
-use trilith_cluster::access::routes::{ROUTES, least};
 use trilith_cluster::access::sign_ins::{Holder, SignIn};
 use trilith_cluster::access::tokens::{CreateToken, Token};
+use trilith_endpoints::least_role;
 use trilith_types::names::TokenName;
 
 use super::*;
@@ -34,7 +34,7 @@ pub(super) fn bearer(token: &str) -> Builder {
 
 /// Every method and path in the OpenAPI document.
 pub(super) fn operations() -> BTreeSet<(String, String)> {
-    let document = serde_json::to_value(documented().into_openapi()).unwrap();
+    let document = serde_json::to_value(trilith_endpoints::document()).unwrap();
     let mut all = BTreeSet::new();
     for (path, item) in document["paths"].as_object().unwrap() {
         for method in item.as_object().unwrap().keys() {
@@ -45,12 +45,27 @@ pub(super) fn operations() -> BTreeSet<(String, String)> {
 }
 
 #[test]
-fn every_route_has_a_row_in_the_table_of_roles() {
-    let rows = ROUTES.iter().map(|(method, path, _)| ((*method).to_owned(), (*path).to_owned()));
-    // The rows of fields have a `#`, and the document describes neither itself nor the cookie.
-    let rows = rows.filter(|(_, path)| path != "/sign-in");
-    let rows = rows.filter(|(_, path)| !path.contains('#') && path != "/v1/openapi.json");
-    assert_eq!(rows.collect::<BTreeSet<_>>(), operations());
+fn the_document_has_all_endpoints_but_itself_and_the_cookie() {
+    let listed =
+        trilith_endpoints::all().filter(|it| !["/v1/openapi.json", "/sign-in"].contains(&it.path));
+    let listed = listed.map(|it| (it.method.as_str().to_owned(), it.path.to_owned()));
+    assert_eq!(listed.collect::<BTreeSet<_>>(), operations());
+}
+
+#[tokio::test]
+async fn every_endpoint_has_a_handler_that_reads_the_parameters_of_its_path() {
+    let (records, [.., owner]) = with_tokens();
+    let routes = with_provider(Some(ISSUER), records);
+    for endpoint in trilith_endpoints::all() {
+        let request = bearer(&owner).method(endpoint.method.as_str());
+        let request = request.uri(endpoint.path.replace("{name}", "web01"));
+        let request = request.body(Body::from("null")).unwrap();
+        let (_, _, answer) = answer_of(routes.clone(), None, request).await;
+        let detail = answer["detail"].as_str().unwrap_or_default();
+        for fault in ["there is no such path", "has other methods", "number of path arguments"] {
+            assert!(!detail.contains(fault), "{}: {detail}", endpoint.id);
+        }
+    }
 }
 
 /// Adds sign-ins with this role by password, by a provider and by its token. Returns their texts.
@@ -100,7 +115,7 @@ async fn each_role_may_use_exactly_the_routes_of_the_table() {
     }
     let routes = with_provider(Some(ISSUER), records);
     for (method, path) in operations() {
-        let least = least(&method, &path);
+        let least = least_role(&method, &path);
         let uri = path.replace("{name}", "web01");
         let roles = ways.iter().map(|(role, text)| (Some(*role), bearer(text)));
         for (role, request) in roles.chain([(None, Request::builder())]) {
@@ -202,8 +217,9 @@ async fn only_admins_control_the_gateway_of_a_share() {
     records.snapshot.set(&Key::of(&vm), &vm, 3, 16);
     let routes = all(api(1, records));
     let token = |role: Role| &texts[Role::ALL.iter().position(|it| *it == role).unwrap()];
-    let rows = ROUTES.iter().filter(|it| it.1.starts_with("/v1/vms/") && it.2 == Some(Role::User));
-    let tries = rows.map(|(method, path, _)| (Role::User, *method, *path));
+    let rows = trilith_endpoints::all()
+        .filter(|it| it.path.starts_with("/v1/vms/") && it.role == Some(Role::User));
+    let tries = rows.map(|it| (Role::User, it.method.as_str(), it.path));
     for (role, method, path) in tries.chain([(Role::Admin, "GET", "/v1/vms/{name}/console")]) {
         let body = match path {
             "/v1/vms/{name}" => json!({"power": "off"}),

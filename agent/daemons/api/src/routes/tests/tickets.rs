@@ -1,6 +1,6 @@
-use trilith_cluster::access::routes::least;
 use trilith_cluster::access::tickets::PATHS;
 use trilith_cluster::vms::Start;
+use trilith_endpoints::least_role;
 use trilith_types::names::VmId;
 use trilith_types::vms::{Power, RunState, Seen};
 
@@ -55,7 +55,7 @@ async fn only_the_node_of_the_vm_issues_and_accepts_a_ticket() {
 #[tokio::test]
 async fn a_ticket_opens_no_other_route_and_no_other_vm() {
     let api = with_running_vms(2);
-    for (method, path) in operations().into_iter().filter(|it| least(&it.0, &it.1).is_some()) {
+    for (method, path) in operations().into_iter().filter(|it| least_role(&it.0, &it.1).is_some()) {
         let expected = if PATHS.contains(&path.as_str()) { 426 } else { 401 };
         let uri = path.replace("{name}", "web01");
         assert_eq!(

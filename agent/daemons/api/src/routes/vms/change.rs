@@ -2,14 +2,14 @@
 
 use axum::response::Response;
 use serde_json::json;
-use trilith_cluster::access::routes::least;
 use trilith_cluster::records::Refusal;
-use trilith_cluster::vms::api::{ChangeVm, Problem, RestartVm, VmView};
+use trilith_cluster::vms::api::{ChangeVm, RestartVm};
 use trilith_cluster::vms::changes::edit::{
     changed, check_request, check_switch, check_timeout, restarted, verbs,
 };
 use trilith_cluster::vms::tasks::Goal;
 use trilith_cluster::vms::{Vm, Volumes};
+use trilith_endpoints::{Declaration as _, change_vm};
 use trilith_types::vms::Spec;
 
 use super::{edit, update};
@@ -19,34 +19,17 @@ use crate::failure::Failure;
 use crate::request::{Optional, Patch, Path};
 use crate::routes::pools;
 
-/// Change a VM.
-///
-/// `power` starts and stops it. `spec` is merged into its description: a running VM is `changing` until it has the new
-/// hardware. Present disks can grow, and more can follow. `name` renames a VM that is off. With `If-Match`, the
-/// change is made only if the VM still has that version.
-#[utoipa::path(
-    patch, path = "/v1/vms/{name}", tag = "vms", operation_id = "change_vm",
-    params(
-        ("name" = String, Path, description = "The name of the VM."),
-    ),
-    request_body = ChangeVm,
-    responses(
-        (status = 202, description = "The VM will change.", body = VmView),
-        (status = 409, description = "The VM is not off.", body = Problem, content_type = "application/problem+json"),
-        (status = 412, description = "The VM has changed.", body = Problem, content_type = "application/problem+json"),
-    )
-)]
+/// Serves `change_vm`.
 pub(crate) async fn change(
     call: Call,
     Path(name): Path<String>,
     patch: Patch,
 ) -> Result<Response, Failure> {
     let Call { api, client, .. } = &call;
-    if patch.names("spec") {
-        client.may(least("PATCH", "/v1/vms/{name}#/spec"))?;
-    }
-    if patch.names("name") {
-        client.may(least("PATCH", "/v1/vms/{name}#/name"))?;
+    for (field, role) in change_vm::ENDPOINT.field_roles {
+        if patch.names(field) {
+            client.may(Some(*role))?;
+        }
     }
     if patch.names("spec") || patch.names("name") {
         edit::settled(api, &name).await;
@@ -88,15 +71,7 @@ pub(crate) fn merged(patch: &Patch, present: &Spec) -> Result<ChangeVm, Refusal>
     patch.change(&json!({"spec": present}), &json!({"timeout": null}))
 }
 
-/// Restart a VM.
-///
-/// Its OS is asked to shut down, and then it starts again.
-#[utoipa::path(
-    post, path = "/v1/vms/{name}/restart", tag = "vms", operation_id = "restart_vm",
-    params(("name" = String, Path, description = "The name of the VM.")),
-    request_body = Option<RestartVm>,
-    responses((status = 202, description = "The VM will restart.", body = VmView))
-)]
+/// Serves `restart_vm`.
 pub(crate) async fn restart(
     call: Call,
     Path(name): Path<String>,
@@ -107,14 +82,7 @@ pub(crate) async fn restart(
         .await
 }
 
-/// Delete a VM and its disks for good.
-///
-/// It is switched off at once if it runs.
-#[utoipa::path(
-    delete, path = "/v1/vms/{name}", tag = "vms", operation_id = "delete_vm",
-    params(("name" = String, Path, description = "The name of the VM.")),
-    responses((status = 202, description = "The VM and its disks will be removed.", body = VmView))
-)]
+/// Serves `delete_vm`.
 pub(crate) async fn delete(call: Call, Path(name): Path<String>) -> Result<Response, Failure> {
     update(&call, ("purge", Goal::Removed), &name, |_, vm| {
         Ok(Vm { volumes: Volumes::Deleted, ..vm.clone() })

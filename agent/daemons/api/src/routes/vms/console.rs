@@ -11,7 +11,7 @@ use hyper_util::rt::TokioIo;
 use tokio::io::copy_bidirectional;
 use tracing::info;
 use trilith_cluster::access::tickets::{LIFETIME, TicketView};
-use trilith_cluster::vms::api::{CONSOLE, Problem, SCREEN, ViewState};
+use trilith_cluster::vms::api::{CONSOLE, SCREEN, ViewState};
 use trilith_host::net::connect_unix;
 use trilith_host::task::spawn;
 use trilith_types::names::VmId;
@@ -26,23 +26,7 @@ use crate::failure::Failure;
 use crate::request::Path;
 use crate::web::Pipe;
 
-/// Connect to the serial console of a VM.
-///
-/// The connection changes to the protocol `trilith-console`: the raw bytes of the serial port in both directions. Only
-/// the VM's node has the console; the others refer to it.
-#[utoipa::path(
-    get, path = "/v1/vms/{name}/console", tag = "vms", operation_id = "connect_console",
-    params(
-        ("name" = String, Path, description = "The name of the VM."),
-        ("Upgrade" = String, Header, description = "`trilith-console`"),
-    ),
-    responses(
-        (status = 101, description = "The connection is the console."),
-        (status = 307, description = "The node of the VM answers: `Location` has its URL."),
-        (status = 409, description = "The VM is off, or its console is in use.", body = Problem, content_type = "application/problem+json"),
-        (status = 426, description = "The header `Upgrade` is missing.", body = Problem, content_type = "application/problem+json"),
-    )
-)]
+/// Serves `connect_console`.
 pub(crate) async fn console(
     State(api): State<Shared>,
     Path(name): Path<String>,
@@ -52,23 +36,7 @@ pub(crate) async fn console(
     connect(api, (name, client), (CONSOLE, vms::console), request).await
 }
 
-/// Connect to the screen of a VM.
-///
-/// The connection changes to the protocol `trilith-screen`: VNC without a password. Only the VM's node has the screen; the
-/// others refer to it.
-#[utoipa::path(
-    get, path = "/v1/vms/{name}/screen", tag = "vms", operation_id = "connect_screen",
-    params(
-        ("name" = String, Path, description = "The name of the VM."),
-        ("Upgrade" = String, Header, description = "`trilith-screen`"),
-    ),
-    responses(
-        (status = 101, description = "The connection is the screen."),
-        (status = 307, description = "The node of the VM answers: `Location` has its URL."),
-        (status = 409, description = "The VM is off.", body = Problem, content_type = "application/problem+json"),
-        (status = 426, description = "The header `Upgrade` is missing.", body = Problem, content_type = "application/problem+json"),
-    )
-)]
+/// Serves `connect_screen`.
 pub(crate) async fn screen(
     State(api): State<Shared>,
     Path(name): Path<String>,
@@ -78,19 +46,7 @@ pub(crate) async fn screen(
     connect(api, (name, client), (SCREEN, vms::screen), request).await
 }
 
-/// Create a ticket for the console or the screen of a VM.
-///
-/// A client without a token can use it once within a minute, on the node that has issued it. Its console closes when the
-/// token or the certificate of this request is revoked.
-#[utoipa::path(
-    post, path = "/v1/vms/{name}/ticket", tag = "vms", operation_id = "create_ticket",
-    params(("name" = String, Path, description = "The name of the VM.")),
-    responses(
-        (status = 200, description = "The ticket.", body = TicketView),
-        (status = 307, description = "The node of the VM answers: `Location` has its URL."),
-        (status = 409, description = "The VM is off, or too many tickets are unused.", body = Problem, content_type = "application/problem+json"),
-    )
-)]
+/// Serves `create_ticket`.
 pub(crate) async fn ticket(
     call: Call,
     Path(name): Path<String>,

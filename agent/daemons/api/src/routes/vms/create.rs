@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::response::Response;
 use tokio::time::Instant;
-use trilith_cluster::vms::api::{CreateVms, Problem, VmList, check};
+use trilith_cluster::vms::api::{CreateVms, check};
 use trilith_cluster::vms::changes::create as rules;
 use trilith_cluster::vms::changes::snapshot::check_clean;
 use trilith_cluster::vms::tasks::Goal;
@@ -22,19 +22,7 @@ use crate::request::Strict;
 use crate::routes::pools;
 use crate::{programs, seed};
 
-/// Create VMs.
-///
-/// All VMs of a request are created, or none. They have the same description and differ in their names.
-#[utoipa::path(
-    post, path = "/v1/vms", tag = "vms", operation_id = "create_vms",
-    request_body = CreateVms,
-    responses(
-        (status = 200, description = "The VMs that would be created.", body = VmList),
-        (status = 202, description = "The VMs. Their disks are being created.", body = VmList),
-        (status = 400, description = "The request has wrong values.", body = Problem, content_type = "application/problem+json"),
-        (status = 409, description = "There is no room, or a name is in use.", body = Problem, content_type = "application/problem+json"),
-    )
-)]
+/// Serves `create_vms`.
 pub(crate) async fn create(
     call: Call,
     Strict(request): Strict<CreateVms>,

@@ -2,7 +2,7 @@
 
 use axum::response::Response;
 use trilith_cluster::vms::Vm;
-use trilith_cluster::vms::api::{Fault, Problem, TrashVm, VmView};
+use trilith_cluster::vms::api::{Fault, TrashVm};
 use trilith_cluster::vms::changes::disks::{DetachDisk, DiskRequest, Fate, MoveDisk, requested};
 use trilith_cluster::vms::disks::Work;
 use trilith_cluster::vms::tasks::Goal;
@@ -18,21 +18,7 @@ use crate::records::{Records, random_id, retry};
 use crate::request::{Path, Strict};
 use crate::{pools, programs};
 
-/// Move a disk to another pool.
-///
-/// The VM may run. The task shows the progress, and can be cancelled until the copy is complete.
-#[utoipa::path(
-    post, path = "/v1/vms/{name}/disks/{number}/move", tag = "vms", operation_id = "move_disk",
-    params(
-        ("name" = String, Path, description = "The name of the VM."),
-        ("number" = usize, Path, minimum = 1, description = "The number of the disk, from 1."),
-    ),
-    request_body = MoveDisk,
-    responses(
-        (status = 202, description = "The task has begun.", body = VmView),
-        (status = 409, description = "The VM has snapshots or a replica, or is in the wrong state.", body = Problem, content_type = "application/problem+json"),
-    )
-)]
+/// Serves `move_disk`.
 pub(crate) async fn relocate(
     call: Call,
     Path((name, number)): Path<(String, usize)>,
@@ -41,21 +27,7 @@ pub(crate) async fn relocate(
     begin(&call, &name, number, &Fate::Pool(pool)).await
 }
 
-/// Turn a disk of a VM that is off into a volume.
-///
-/// The other disks keep their numbers.
-#[utoipa::path(
-    post, path = "/v1/vms/{name}/disks/{number}/detach", tag = "vms", operation_id = "detach_disk",
-    params(
-        ("name" = String, Path, description = "The name of the VM."),
-        ("number" = usize, Path, minimum = 1, description = "The number of the disk, from 1."),
-    ),
-    request_body = DetachDisk,
-    responses(
-        (status = 202, description = "The task has begun.", body = VmView),
-        (status = 409, description = "The VM has snapshots or a replica, or is in the wrong state.", body = Problem, content_type = "application/problem+json"),
-    )
-)]
+/// Serves `detach_disk`.
 pub(crate) async fn detach(
     call: Call,
     Path((name, number)): Path<(String, usize)>,
@@ -64,21 +36,7 @@ pub(crate) async fn detach(
     begin(&call, &name, number, &Fate::Volume(volume)).await
 }
 
-/// Remove a disk of a VM that is off.
-///
-/// It becomes a volume in the trash, with a name like `web1-disk2`. The other disks keep their numbers.
-#[utoipa::path(
-    post, path = "/v1/vms/{name}/disks/{number}/trash", tag = "vms", operation_id = "trash_disk",
-    params(
-        ("name" = String, Path, description = "The name of the VM."),
-        ("number" = usize, Path, minimum = 1, description = "The number of the disk, from 1."),
-    ),
-    request_body = TrashVm,
-    responses(
-        (status = 202, description = "The task has begun.", body = VmView),
-        (status = 409, description = "The VM has snapshots or a replica, or is in the wrong state.", body = Problem, content_type = "application/problem+json"),
-    )
-)]
+/// Serves `trash_disk`.
 pub(crate) async fn trash(
     call: Call,
     Path((name, number)): Path<(String, usize)>,

@@ -5,7 +5,6 @@ use axum::extract::State;
 use axum::http::request::Parts;
 use axum::response::Response;
 use serde::Deserialize;
-use trilith_cluster::vms::api::Problem;
 use trilith_cluster::vms::changes::edit::resting;
 use trilith_cluster::vms::changes::snapshot::check_clean;
 use trilith_types::names::SnapshotName;
@@ -24,24 +23,7 @@ pub(crate) struct Query {
     snapshot: Option<SnapshotName>,
 }
 
-/// Read a disk of a VM or of its snapshot.
-///
-/// The answer is the raw content. A VM that runs gets a temporary snapshot for it. The connection ends before the last
-/// byte if a VM that was off starts or changes meanwhile, or if the snapshot is deleted.
-/// With `Accept: application/vnd.trilith.extents`, the answer has only the extents with data.
-#[utoipa::path(
-    get, path = "/v1/vms/{name}/disks/{number}", tag = "vms", operation_id = "export_disk",
-    params(
-        ("name" = String, Path, description = "The name of the VM."),
-        ("number" = usize, Path, minimum = 1, description = "The number of the disk, from 1."),
-        ("snapshot" = Option<String>, Query, description = "The snapshot to read; missing: the present content."),
-    ),
-    responses(
-        (status = 200, description = "The disk.", body = Vec<u8>, content_type = "application/octet-stream"),
-        (status = 307, description = "A coordinator answers: `Location` has its URL."),
-        (status = 409, description = "The disks of the VM are changing.", body = Problem, content_type = "application/problem+json"),
-    )
-)]
+/// Serves `export_disk`.
 pub(crate) async fn export(
     State(api): State<Shared>,
     Path((name, number)): Path<(String, usize)>,

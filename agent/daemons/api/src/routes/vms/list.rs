@@ -1,7 +1,5 @@
 //! Lists VMs, and waits for changes of one.
 
-#![expect(unused_qualifications, reason = "utoipa's macro qualifies the types of parameters")]
-
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::num::NonZeroUsize;
@@ -11,10 +9,9 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse as _, Response};
-use serde::Deserialize;
-use trilith_cluster::vms::api::{Problem, ViewState, VmPage, VmView, has_labels};
+use trilith_cluster::vms::api::{ViewState, VmView, has_labels};
+use trilith_endpoints::VmWait;
 use trilith_types::names::{LabelKey, LabelValue, NodeName};
-use utoipa::IntoParams;
 
 use super::answer;
 use crate::api::{Listed, Shared};
@@ -24,17 +21,6 @@ use crate::request::{Params, Path};
 
 /// The longest time that a request waits for a change.
 const LONGEST_WAIT: Duration = Duration::from_mins(5);
-
-/// How long to wait for a change of a VM.
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct Wait {
-    /// Seconds to wait for another version than `version`, at most 300.
-    wait: Option<u64>,
-    /// The version that the client has.
-    version: Option<String>,
-}
 
 /// The parameters of a list.
 #[derive(Debug, Default)]
@@ -46,18 +32,7 @@ struct Filter {
     limit: Option<NonZeroUsize>,
 }
 
-/// List the VMs.
-#[utoipa::path(
-    get, path = "/v1/vms", tag = "vms", operation_id = "list_vms",
-    params(
-        ("label" = Option<Vec<String>>, Query, description = "Only VMs with this label, as KEY=VALUE; may be repeated."),
-        ("state" = Option<ViewState>, Query, description = "Only VMs in this state."),
-        ("node" = Option<String>, Query, description = "Only VMs on the node with this name."),
-        ("after" = Option<String>, Query, description = "Begin after this name."),
-        ("limit" = Option<usize>, Query, minimum = 1, description = "At most this number of VMs."),
-    ),
-    responses((status = 200, description = "The VMs, sorted by name.", body = VmPage))
-)]
+/// Serves `list_vms`.
 pub(crate) async fn list(
     State(api): State<Shared>,
     Params(query): Params<Vec<(String, String)>>,
@@ -115,21 +90,11 @@ pub(crate) fn patience(wait: Option<u64>) -> Duration {
     Duration::from_secs(wait.unwrap_or_default()).min(LONGEST_WAIT)
 }
 
-/// Show a VM.
-///
-/// With `wait` and `version`, the answer comes when the VM has another version, or after that time.
-#[utoipa::path(
-    get, path = "/v1/vms/{name}", tag = "vms", operation_id = "get_vm",
-    params(("name" = String, Path, description = "The name of the VM."), Wait),
-    responses(
-        (status = 200, description = "The VM.", body = VmView),
-        (status = 404, description = "There is no such VM.", body = Problem, content_type = "application/problem+json"),
-    )
-)]
+/// Serves `get_vm`.
 pub(crate) async fn get(
     State(api): State<Shared>,
     Path(name): Path<String>,
-    Params(query): Params<Wait>,
+    Params(query): Params<VmWait>,
 ) -> Result<Response, Failure> {
     let differs = |view: &VmView| query.version.as_ref() != Some(&view.version);
     let news = |state: &records::State| {

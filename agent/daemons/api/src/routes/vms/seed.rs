@@ -5,7 +5,6 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use serde_json::{Value, json};
 use trilith_cluster::records::Refusal;
-use trilith_cluster::vms::api::{Problem, VmView};
 use trilith_cluster::vms::changes::Draft;
 use trilith_cluster::vms::seed::change::ChangeSeed;
 use trilith_cluster::vms::seed::digest::{SeedDigests, keyed};
@@ -16,19 +15,7 @@ use crate::failure::Failure;
 use crate::records::Records;
 use crate::request::{Patch, Path, Strict};
 
-/// Change the SSH keys, the user data or the network configuration of a VM.
-///
-/// cloud-init applies the change at the next boot. It runs the user data again only if that has changed. The SSH host keys stay.
-#[utoipa::path(
-    patch, path = "/v1/vms/{name}/seed", tag = "vms", operation_id = "change_seed",
-    params(("name" = String, Path, description = "The name of the VM.")),
-    request_body = ChangeSeed,
-    responses(
-        (status = 202, description = "The VM.", body = VmView),
-        (status = 204, description = "With `plan=true` and `lost_keys`: the VM has none of the lost keys. A VM that may be a copy of another one counts as having them until they are replaced."),
-        (status = 409, description = "The VM has no disk for cloud-init.", body = Problem, content_type = "application/problem+json"),
-    )
-)]
+/// Serves `change_seed`.
 pub(crate) async fn change(
     call: Call,
     Path(name): Path<String>,
@@ -64,14 +51,7 @@ pub(crate) fn merged(patch: &Patch) -> Result<ChangeSeed, Refusal> {
     patch.change(&Value::Null, &json!({"ssh_keys": [], "user_data": "", "network_config": "", "lost_keys": {"lost": [], "new": []}}))
 }
 
-/// Add the key of the cluster to digests of settings for cloud-init.
-///
-/// `trilith vm apply` compares the results with the label `trilith.seed`. Nothing changes.
-#[utoipa::path(
-    post, path = "/v1/seed-digests", tag = "vms", operation_id = "key_seed_digests",
-    request_body = SeedDigests,
-    responses((status = 200, description = "The digests with the key.", body = SeedDigests))
-)]
+/// Serves `key_seed_digests`.
 pub(crate) async fn digests(
     call: Call,
     Strict(request): Strict<SeedDigests>,

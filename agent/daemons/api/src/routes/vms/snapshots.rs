@@ -9,7 +9,6 @@ use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse as _, Response};
 use trilith_cluster::records::format::FOURTEENTH;
 use trilith_cluster::vms::Vm;
-use trilith_cluster::vms::api::{Problem, VmView};
 use trilith_cluster::vms::changes::snapshot::{
     check_clean, check_name, check_unused, freeze_of, is_cleaning, requested,
 };
@@ -48,15 +47,7 @@ enum Wanted {
     Rollback(RollBackVm),
 }
 
-/// List the snapshots of a VM.
-#[utoipa::path(
-    get, path = "/v1/vms/{name}/snapshots", tag = "vms", operation_id = "list_snapshots",
-    params(("name" = String, Path, description = "The name of the VM.")),
-    responses(
-        (status = 200, description = "The snapshots, the oldest first.", body = SnapshotList),
-        (status = 307, description = "A coordinator answers: `Location` has its URL."),
-    )
-)]
+/// Serves `list_snapshots`.
 pub(crate) async fn list(
     State(api): State<Shared>,
     Path(name): Path<String>,
@@ -73,20 +64,7 @@ pub(crate) async fn list(
     Ok(Json(SnapshotList { snapshots: all.collect() }))
 }
 
-/// Take a snapshot of a VM.
-///
-/// It has all disks and attached volumes at the same moment, also while the VM runs. If QEMU's guest agent runs in the VM, its file systems
-/// are frozen for that moment, and `freeze` has the result.
-#[utoipa::path(
-    post, path = "/v1/vms/{name}/snapshots", tag = "vms", operation_id = "take_snapshot",
-    params(("name" = String, Path, description = "The name of the VM.")),
-    request_body = NewSnapshot,
-    responses(
-        (status = 200, description = "The snapshot that would be taken.", body = Snapshot),
-        (status = 201, description = "The snapshot.", body = Snapshot),
-        (status = 409, description = "The name is in use, or the VM is not ready.", body = Problem, content_type = "application/problem+json"),
-    )
-)]
+/// Serves `take_snapshot`.
 pub(crate) async fn take(
     call: Call,
     Path(name): Path<String>,
@@ -103,15 +81,7 @@ pub(crate) async fn take(
     Ok(begun.with_task((status, Json(snapshot)).into_response()))
 }
 
-/// Delete a snapshot of a VM.
-#[utoipa::path(
-    delete, path = "/v1/vms/{name}/snapshots/{snapshot}", tag = "vms", operation_id = "delete_snapshot",
-    params(
-        ("name" = String, Path, description = "The name of the VM."),
-        ("snapshot" = String, Path, description = "The name of the snapshot."),
-    ),
-    responses((status = 204, description = "The snapshot is deleted."))
-)]
+/// Serves `delete_snapshot`.
 pub(crate) async fn delete(
     call: Call,
     Path((name, snapshot)): Path<(String, String)>,
@@ -121,22 +91,7 @@ pub(crate) async fn delete(
     Ok(begun.with_task(StatusCode::NO_CONTENT.into_response()))
 }
 
-/// Return the disks of a VM to a snapshot.
-///
-/// The VM must be off. Everything that it has written to its disks since the snapshot is lost. Other snapshots stay.
-/// For a VM with attached volumes, the request says whether they return too. Volumes that it no longer has never change.
-#[utoipa::path(
-    post, path = "/v1/vms/{name}/snapshots/{snapshot}/rollback", tag = "vms", operation_id = "roll_back_vm",
-    params(
-        ("name" = String, Path, description = "The name of the VM."),
-        ("snapshot" = String, Path, description = "The name of the snapshot."),
-    ),
-    request_body = Option<RollBackVm>,
-    responses(
-        (status = 202, description = "The VM. It is `preparing` until its disks have returned.", body = VmView),
-        (status = 409, description = "The VM is not off, or the snapshot lacks a volume.", body = Problem, content_type = "application/problem+json"),
-    )
-)]
+/// Serves `roll_back_vm`.
 pub(crate) async fn roll_back(
     call: Call,
     Path((name, snapshot)): Path<(String, String)>,

@@ -8,7 +8,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use trilith_cluster::records::format::FORMAT;
 use trilith_cluster::vms::PURGED;
-use trilith_cluster::vms::api::{Fault, Problem};
+use trilith_cluster::vms::api::Fault;
 use trilith_cluster::vms::changes::volumes as rules;
 use trilith_cluster::vms::changes::volumes::is_free;
 use trilith_cluster::vms::volume::{CreateVolume, Volume, VolumeState, VolumeView};
@@ -33,19 +33,7 @@ const FREED: Duration = Duration::from_secs(10);
 /// The answer with a new volume.
 type Created = Result<(StatusCode, Json<VolumeView>), Failure>;
 
-/// Create a volume.
-///
-/// A clone shares the unchanged blocks of its origin. If a running VM has the origin, the clone is like its disk after a
-/// power failure.
-#[utoipa::path(
-    post, path = "/v1/volumes", tag = "volumes", operation_id = "create_volume",
-    request_body = CreateVolume,
-    responses(
-        (status = 200, description = "With `plan`: the volume that would be created.", body = VolumeView),
-        (status = 201, description = "The volume.", body = VolumeView),
-        (status = 409, description = "The name is in use.", body = Problem, content_type = "application/problem+json"),
-    )
-)]
+/// Serves `create_volume`.
 pub(crate) async fn create(call: Call, Strict(request): Strict<CreateVolume>) -> Created {
     let records = call.records()?;
     let (origin, size) = rules::source(&records, &request)?;
@@ -62,29 +50,7 @@ pub(crate) async fn create(call: Call, Strict(request): Strict<CreateVolume>) ->
     Call::finish(carry_out(call, new, async move { run(command).await.map(|()| size) })).await
 }
 
-/// Create a volume from a file.
-///
-/// The body is the file as it is: raw, qcow2, VMDK or VHDX. The answer comes when the volume can be used.
-#[utoipa::path(
-    put, path = "/v1/volumes/{name}/content", tag = "volumes", operation_id = "import_volume",
-    params(
-        ("name" = String, Path, description = "The name of the new volume."),
-        ("Trilith-Upload" = Option<String>, Header, description = "`DIGEST SIZE KIND`: the body consists of extents, and the upload can continue. With `plan`, the answer is 204 with `Trilith-Offset`."),
-        ("Trilith-Offset" = Option<String>, Header, description = "The position in the file at which such an upload continues."),
-        ("Trilith-Raw" = Option<String>, Header, description = "`yes`: the file is a raw disk, even if its content is unknown or seems cut short."),
-        ("Digest" = Option<String>, Header, description = "The SHA-256 that the file must have, as `sha-256=BASE64` (RFC 3230)."),
-        ("Trilith-Pool" = Option<String>, Header, description = "The pool of its data; without one, it is `machines`."),
-    ),
-    request_body(content = Vec<u8>, content_type = "application/octet-stream", description = "The file."),
-    responses(
-        (status = 200, description = "With `plan`: the name is free.", body = VolumeView),
-        (status = 201, description = "The volume.", body = VolumeView),
-        (status = 204, description = "With `plan` and `Trilith-Upload`: the upload can begin or continue."),
-        (status = 423, description = "With `Trilith-Upload`: an earlier request is still running.", body = Problem, content_type = "application/problem+json"),
-        (status = 411, description = "The header `Content-Length` is missing.", body = Problem, content_type = "application/problem+json"),
-        (status = 409, description = "The name is in use.", body = Problem, content_type = "application/problem+json"),
-    )
-)]
+/// Serves `import_volume`.
 pub(crate) async fn import(
     call: Call,
     Path(name): Path<String>,

@@ -11,15 +11,7 @@ use crate::call::Call;
 use crate::failure::Failure;
 use crate::request::{Path, Strict};
 
-/// Move a volume to the trash.
-///
-/// It keeps its name there.
-#[utoipa::path(
-    post, path = "/v1/volumes/{name}/trash", tag = "volumes", operation_id = "trash_volume",
-    params(("name" = String, Path, description = "The name of the volume.")),
-    request_body = TrashVm,
-    responses((status = 200, description = "The volume is in the trash.", body = VolumeView))
-)]
+/// Serves `trash_volume`.
 pub(crate) async fn put(
     call: Call,
     Path(name): Path<String>,
@@ -28,12 +20,7 @@ pub(crate) async fn put(
     keep_until(&call, &name, Some(now() + u64::from(keep))).await
 }
 
-/// Take a volume out of the trash.
-#[utoipa::path(
-    post, path = "/v1/volumes/{name}/restore", tag = "volumes", operation_id = "restore_volume",
-    params(("name" = String, Path, description = "The name of the volume.")),
-    responses((status = 200, description = "The volume.", body = VolumeView))
-)]
+/// Serves `restore_volume`.
 pub(crate) async fn restore(
     call: Call,
     Path(name): Path<String>,
@@ -41,14 +28,7 @@ pub(crate) async fn restore(
     keep_until(&call, &name, None).await
 }
 
-/// Delete a volume for good.
-///
-/// It is listed as `deleting` until its data is removed.
-#[utoipa::path(
-    delete, path = "/v1/volumes/{name}", tag = "volumes", operation_id = "delete_volume",
-    params(("name" = String, Path, description = "The name of the volume.")),
-    responses((status = 200, description = "The volume will be removed.", body = VolumeView))
-)]
+/// Serves `delete_volume`.
 pub(crate) async fn purge(
     call: Call,
     Path(name): Path<String>,

@@ -1,18 +1,36 @@
-//! Adds to the OpenAPI document what routes have in common: how clients identify themselves, roles, errors, and the
-//! parameters of changes.
+//! The OpenAPI document. To the declarations it adds what endpoints have in common: how clients identify themselves,
+//! errors, and the parameters of changes.
 
-use trilith_cluster::access::routes;
-use trilith_cluster::vms::api::PROBLEM;
-use utoipa::openapi::path::{Operation, ParameterBuilder, ParameterIn, PathItem};
+use trilith_cluster::vms::api::events::Event;
+use trilith_cluster::vms::api::{PROBLEM, Problem};
+use trilith_cluster::vms::changes::KEY;
+use utoipa::OpenApi as _;
+use utoipa::openapi::path::{Operation, ParameterBuilder, ParameterIn};
 use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme};
 use utoipa::openapi::{
-    Components, Content, ObjectBuilder, OpenApi, Ref, RefOr, Required, Response, ResponseBuilder,
-    Schema, SchemaFormat, Type,
+    Components, Content, HttpMethod, ObjectBuilder, OpenApi, Ref, RefOr, Required, Response,
+    ResponseBuilder, Schema, SchemaFormat, Type,
 };
 
-use trilith_cluster::vms::changes::KEY;
+use crate::content::Schemas;
+use crate::{Method, listed};
 
-/// The errors that routes can have, unless they describe them more closely.
+mod operation; // what one declaration says
+
+/// The description of the API in the OpenAPI document.
+const DESCRIPTION: &str = "\
+VMs, images, networks and nodes of a Trilith cluster. Every node answers, on port 443, clients with a token or with the \
+certificate of an operator. The roles are `viewer`, `user`, `admin` and `owner`; each includes those before it.
+
+Errors have the media type `application/problem+json` (RFC 9457). A node that cannot carry out a request answers with \
+status 307 and the URL of another node.";
+
+/// The general part of the OpenAPI document.
+#[derive(utoipa::OpenApi)]
+#[openapi(info(title = "Trilith", version = "1", description = DESCRIPTION), components(schemas(Event, Problem)))]
+struct Document;
+
+/// The errors that endpoints can have, unless they describe them more closely.
 const ERRORS: [(&str, &str); 6] = [
     ("400", "The request has wrong values."),
     ("401", "There is no valid token or certificate."),
@@ -29,18 +47,27 @@ const REFUSALS: [(&str, &str); 2] =
 const CERTIFICATE: &str = "certificate";
 const TOKEN: &str = "token";
 
-/// Completes the document of all routes.
-pub(super) fn complete(mut document: OpenApi) -> OpenApi {
-    for (path, item) in &mut document.paths.paths {
-        for (method, operation) in operations(item) {
-            describe(operation, method, path);
-            add_errors(operation, &ERRORS);
-            if method != "GET" {
-                describe_change(operation, path, routes::least(method, path).is_none());
-            }
+/// Makes the OpenAPI document of the API.
+pub fn document() -> OpenApi {
+    let mut document = Document::openapi();
+    let mut schemas = Schemas::new();
+    for endpoint in listed() {
+        let mut operation = operation::of(endpoint, &mut schemas);
+        add_errors(&mut operation, &ERRORS);
+        if endpoint.method != Method::Get {
+            describe_change(&mut operation, endpoint.path, endpoint.role.is_none());
         }
+        let method = match endpoint.method {
+            Method::Get => HttpMethod::Get,
+            Method::Put => HttpMethod::Put,
+            Method::Post => HttpMethod::Post,
+            Method::Patch => HttpMethod::Patch,
+            Method::Delete => HttpMethod::Delete,
+        };
+        document.paths.add_path_operation(endpoint.path, vec![method], operation);
     }
     let components = document.components.get_or_insert_default();
+    components.schemas.extend(schemas);
     name_variants(components);
     let certificate = SecurityScheme::MutualTls {
         description: Some("The certificate of an operator.".to_owned()),
@@ -77,17 +104,7 @@ fn name_variants(components: &mut Components) {
     components.schemas.extend(added);
 }
 
-/// Adds the role that an operation needs.
-fn describe(operation: &mut Operation, method: &str, path: &str) {
-    let role = routes::description(method, path);
-    let own = operation.description.take().map_or_default(|own| own + "\n\n");
-    operation.description = Some(own + &role);
-    if routes::least(method, path).is_none() {
-        operation.security = Some(vec![SecurityRequirement::default()]);
-    }
-}
-
-/// Adds the parameters and the answers of [`crate::call::Call`], which the routes for strangers do not use.
+/// Adds the parameters and the answers of changes. The endpoints for strangers have only the errors.
 fn describe_change(operation: &mut Operation, path: &str, is_open: bool) {
     let of = |kind| ObjectBuilder::new().schema_type(kind);
     add_errors(operation, &REFUSALS);
@@ -132,11 +149,4 @@ fn add_errors(operation: &mut Operation, errors: &[(&str, &str)]) {
         let response = ResponseBuilder::new().description(*text).content(PROBLEM, problem);
         operation.responses.responses.entry((*code).to_owned()).or_insert(response.into());
     }
-}
-
-/// The documented methods of a path.
-fn operations(item: &mut PathItem) -> impl Iterator<Item = (&'static str, &mut Operation)> {
-    let PathItem { get, put, post, delete, patch, .. } = item;
-    let all = [("GET", get), ("PUT", put), ("POST", post), ("DELETE", delete), ("PATCH", patch)];
-    all.into_iter().filter_map(|(method, operation)| Some((method, operation.as_mut()?)))
 }
