@@ -9,6 +9,7 @@ use std::{env, fs, thread};
 use clap::{Arg, Command};
 use clap_complete::{ArgValueCandidates, CompletionCandidate};
 use serde_json::Value;
+use trilith_endpoints as endpoints;
 
 use crate::cluster::{Cluster, file, operator};
 use crate::remote::api::Api;
@@ -22,8 +23,11 @@ const PATIENCE: Duration = Duration::from_secs(2);
 enum Kind {
     /// The nodes of the cluster file.
     Nodes,
-    /// The objects in the API's list with this name.
-    Listed(&'static str),
+    Images,
+    Shares,
+    Templates,
+    Volumes,
+    Vms,
 }
 
 /// Adds the names to all arguments that take them.
@@ -45,23 +49,19 @@ fn kind(command: (&str, &str), argument: &Arg) -> Option<Kind> {
     let value = argument.get_value_names().and_then(<[_]>::first).map_or("", |name| name.as_str());
     match (command, argument.get_id().as_str(), value) {
         ((_, "node"), "node", _) | (_, _, "NODE") => Some(Kind::Nodes),
-        (("image", "show" | "delete"), "name", _) | (_, _, "IMAGE") => Some(Kind::Listed("images")),
+        (("image", "show" | "delete"), "name", _) | (_, _, "IMAGE") => Some(Kind::Images),
         (("share", "show" | "secret" | "set" | "resize" | "delete"), "name", _) => {
-            Some(Kind::Listed("shares"))
+            Some(Kind::Shares)
         }
-        (("template", "show" | "delete"), "name", _) | (_, "template", _) => {
-            Some(Kind::Listed("templates"))
-        }
+        (("template", "show" | "delete"), "name", _) | (_, "template", _) => Some(Kind::Templates),
         (
             ("volume", "create" | "import") | ("vm", "create" | "clone" | "undelete" | "purge"),
             "name" | "names",
             _,
         )
         | (("volume", "clone"), "names", _) => None,
-        (("volume", _), "name" | "names" | "from", _) => Some(Kind::Listed("volumes")),
-        (("vm", _), "name" | "names" | "from", _) | (("volume", _), "vm", _) => {
-            Some(Kind::Listed("vms"))
-        }
+        (("volume", _), "name" | "names" | "from", _) => Some(Kind::Volumes),
+        (("vm", _), "name" | "names" | "from", _) | (("volume", _), "vm", _) => Some(Kind::Vms),
         _ => None,
     }
 }
@@ -81,22 +81,29 @@ fn names(kind: Kind) -> Option<Vec<String>> {
     if let Some(login) =
         store::select_with(named.transpose().ok()?.as_ref(), means_file, |_| ()).ok()?
     {
-        let list = if let Kind::Listed(list) = kind { list } else { "nodes" };
-        return listed(&mut Api::logged_in(&login).ok()?, list);
+        return listed(&mut Api::logged_in(&login).ok()?, kind);
     }
     let path = option(&words, "--cluster").unwrap_or_else(|| file::NAME.into());
     let cluster = Cluster::read_quietly(&path)?;
-    let Kind::Listed(list) = kind else {
+    if kind == Kind::Nodes {
         return Some(cluster.config.nodes.values().map(|node| node.name.to_string()).collect());
-    };
+    }
     let credential =
         option(&words, "--operator").unwrap_or_else(|| path.with_file_name(operator::FILE));
     let mut api = Api::new(cluster, fs::read_to_string(credential).ok()?.into()).ok()?;
-    listed(&mut api, list)
+    listed(&mut api, kind)
 }
 
-fn listed(api: &mut Api, list: &str) -> Option<Vec<String>> {
-    let answer: Value = api.get(&format!("/v1/{list}")).ok()?;
+fn listed(api: &mut Api, kind: Kind) -> Option<Vec<String>> {
+    let (list, call) = match kind {
+        Kind::Nodes => ("nodes", endpoints::list_nodes().answered_by()),
+        Kind::Images => ("images", endpoints::list_images().answered_by()),
+        Kind::Shares => ("shares", endpoints::list_shares().answered_by()),
+        Kind::Templates => ("templates", endpoints::list_templates().answered_by()),
+        Kind::Volumes => ("volumes", endpoints::list_volumes().answered_by()),
+        Kind::Vms => ("vms", endpoints::list_vms().answered_by()),
+    };
+    let answer: Value = api.get(&call).ok()?;
     let names = answer[list].as_array()?.iter().filter_map(|it| it["name"].as_str());
     Some(names.map(str::to_owned).collect())
 }
@@ -123,15 +130,15 @@ mod tests {
             let command = tree.find_subcommand(above).unwrap().find_subcommand(name).unwrap();
             kind((above, name), command.get_arguments().find(|it| it.get_id() == id).unwrap())
         };
-        let vms = Some(Kind::Listed("vms"));
+        let vms = Some(Kind::Vms);
         assert_eq!([kind_of("vm", "stop", "names"), kind_of("vm", "clone", "from")], [vms, vms]);
         assert_eq!(
             [kind_of("vm", "create", "names"), kind_of("image", "add", "name")],
             [None, None]
         );
-        assert_eq!(kind_of("vm", "create", "image"), Some(Kind::Listed("images")));
-        assert_eq!(kind_of("vm", "create", "template"), Some(Kind::Listed("templates")));
-        assert_eq!(kind_of("volume", "attach", "name"), Some(Kind::Listed("volumes")));
+        assert_eq!(kind_of("vm", "create", "image"), Some(Kind::Images));
+        assert_eq!(kind_of("vm", "create", "template"), Some(Kind::Templates));
+        assert_eq!(kind_of("volume", "attach", "name"), Some(Kind::Volumes));
         assert_eq!(
             [kind_of("volume", "attach", "vm"), kind_of("volume", "clone", "names")],
             [vms, None]

@@ -2,9 +2,9 @@
 
 use anyhow::{Result, ensure};
 use clap::{Args, Subcommand};
-use hyper::Method;
 use trilith_cluster::alerts::api::{AlertList, AlertView, Deliveries, NewSilence, Silence};
 use trilith_cluster::problems::line;
+use trilith_endpoints as endpoints;
 use trilith_types::names::{NodeName, Period};
 
 use super::api::time;
@@ -56,19 +56,16 @@ pub(crate) struct SilenceOptions {
 
 /// Runs a command.
 pub(crate) fn run(command: &Command) -> Result<Exit> {
-    let change = |output: &Output, method: Method, path: &str, body: Option<NewSilence>| {
-        output.reach.with(|api| print(&api.change(&method, path, &body)?, output.json, list))
-    };
     match command {
         Command::List(output) => {
-            output.reach.with(|api| print(&api.get("/v1/alerts")?, output.json, list))
+            output.reach.with(|api| print(&api.get(&endpoints::list_alerts())?, output.json, list))
         }
-        Command::Ack(One { id, output }) => {
-            change(output, Method::POST, &format!("/v1/alerts/{id}/acknowledge"), None)
-        }
-        Command::Unsilence(One { id, output }) => {
-            change(output, Method::DELETE, &format!("/v1/silences/{id}"), None)
-        }
+        Command::Ack(One { id, output }) => output.reach.with(|api| {
+            print(&api.call(&endpoints::acknowledge_alert(id), &())?, output.json, list)
+        }),
+        Command::Unsilence(One { id, output }) => output
+            .reach
+            .with(|api| print(&api.call(&endpoints::end_silence(id), &())?, output.json, list)),
         Command::Silence(SilenceOptions { id, node, length, reason, output }) => {
             let seconds = length.as_duration().as_secs();
             let new = NewSilence {
@@ -77,10 +74,12 @@ pub(crate) fn run(command: &Command) -> Result<Exit> {
                 alert: id.clone(),
                 node: node.clone(),
             };
-            change(output, Method::POST, "/v1/silences", Some(new))
+            output.reach.with(|api| {
+                print(&api.call(&endpoints::create_silence(), &new)?, output.json, list)
+            })
         }
         Command::Test(output) => output.reach.with(|api| {
-            let all: Deliveries = api.change(&Method::POST, "/v1/alerts/test", &())?;
+            let all: Deliveries = api.call(&endpoints::test_alerts(), &())?;
             ensure!(
                 !all.results.is_empty(),
                 "the nodes know no receiver: write `alerts.receivers`, and run `trilith apply`"

@@ -15,7 +15,8 @@ use hyper::body::{Body, Bytes, Incoming};
 use hyper::header::{
     ACCEPT, AUTHORIZATION, CONNECTION, CONTENT_TYPE, HOST, HeaderValue, IF_MATCH, LOCATION, UPGRADE,
 };
-use hyper::{Method, Request, Response, StatusCode};
+use hyper::http::request::Builder;
+use hyper::{Request, Response, StatusCode};
 use jiff::Timestamp;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -29,6 +30,8 @@ use tokio_rustls::client::TlsStream;
 use trilith_cluster::vms::api::Problem;
 use trilith_cluster::vms::changes::snapshot::{CLEANING, LONGEST_CLEANING};
 use trilith_config::secrets::Secret;
+use trilith_endpoints::content::{File, Lines};
+use trilith_endpoints::{Call, Target};
 use trilith_protocol::volumes::extents;
 
 use super::node::agent::broken;
@@ -84,74 +87,70 @@ impl Api {
         &self.credential
     }
 
-    /// Sends a GET request and reads the answer.
-    pub(crate) fn get<T: DeserializeOwned>(&mut self, path: &str) -> Result<T> {
-        read(&self.ask(&Method::GET, path, &Bytes::new())?)
+    /// Calls an endpoint that takes no request, and reads the answer.
+    pub(crate) fn get<A: DeserializeOwned>(&mut self, call: &Call<(), A>) -> Result<A> {
+        read(&self.ask(call.target(), &Bytes::new())?)
     }
 
-    /// Sends a change in JSON and reads the answer.
-    pub(crate) fn change<T: DeserializeOwned>(
-        &mut self,
-        method: &Method,
-        path: &str,
-        change: &impl Serialize,
-    ) -> Result<T> {
-        read(&self.ask(method, path, &serde_json::to_vec(change)?.into())?)
+    /// Calls an endpoint that takes no request, and drops the answer.
+    pub(crate) fn run<A>(&mut self, call: &Call<(), A>) -> Result<()> {
+        self.ask(call.target(), &Bytes::new()).map(drop)
     }
 
-    /// Sends a change in JSON, and reads the answer unless it is empty.
-    pub(crate) fn change_or_empty<T: DeserializeOwned>(
+    /// Sends a request and reads the answer.
+    pub(crate) fn call<R: Serialize, A: DeserializeOwned>(
         &mut self,
-        method: &Method,
-        path: &str,
-        change: &impl Serialize,
-    ) -> Result<Option<T>> {
-        let answer = self.ask(method, path, &serde_json::to_vec(change)?.into())?;
+        call: &Call<R, A>,
+        request: &R,
+    ) -> Result<A> {
+        read(&self.ask(call.target(), &json(request)?)?)
+    }
+
+    /// Sends a request and drops the answer.
+    pub(crate) fn send<R: Serialize, A>(&mut self, call: &Call<R, A>, request: &R) -> Result<()> {
+        self.ask(call.target(), &json(request)?).map(drop)
+    }
+
+    /// Sends a request, and reads the answer unless it is empty.
+    pub(crate) fn call_or_empty<R: Serialize, A: DeserializeOwned>(
+        &mut self,
+        call: &Call<R, A>,
+        request: &R,
+    ) -> Result<Option<A>> {
+        let answer = self.ask(call.target(), &json(request)?)?;
         (!answer.is_empty()).then(|| read(&answer)).transpose()
     }
 
-    /// Sends a change in JSON that is made only if the object still has this version (`*`: any), and reads the answer.
-    pub(crate) fn change_version<T: DeserializeOwned>(
+    /// Sends a change that is made only if the object still has this version (`*`: any), and reads the answer.
+    pub(crate) fn call_at_version<R: Serialize, A: DeserializeOwned>(
         &mut self,
-        path: &str,
+        call: &Call<R, A>,
         version: &str,
-        change: &impl Serialize,
-    ) -> Result<T> {
-        let body = Bytes::from(serde_json::to_vec(change)?);
+        request: &R,
+    ) -> Result<A> {
+        let body = json(request)?;
         let tag = if version == "*" { version.to_owned() } else { format!("\"{version}\"") };
         let answer = self.request(ANSWER, |host| {
-            let request = Request::patch(path).header(HOST, host);
-            let request = request.header(IF_MATCH, &tag);
+            let request = head(call.target(), host).header(IF_MATCH, &tag);
             let request = request.header(CONTENT_TYPE, "application/json");
             Ok(request.body(Full::new(body.clone()))?)
         })?;
         read(&self.whole(answer)?)
     }
 
-    /// Sends a POST request in JSON for long work. Returns the body, which works only within [`Api::block_on`].
-    pub(crate) fn begin(&mut self, path: &str, work: &impl Serialize) -> Result<Incoming> {
-        self.send(&Method::POST, path, &serde_json::to_vec(work)?.into()).map(Response::into_body)
-    }
-
-    /// Sends a PUT request without a body.
-    pub(crate) fn put(&mut self, path: &str) -> Result<()> {
-        self.ask(&Method::PUT, path, &Bytes::new()).map(drop)
-    }
-
-    /// Sends a PUT request in JSON whose answer is empty.
-    pub(crate) fn store(&mut self, path: &str, value: &impl Serialize) -> Result<()> {
-        self.ask(&Method::PUT, path, &serde_json::to_vec(value)?.into()).map(drop)
-    }
-
-    /// Sends a DELETE request.
-    pub(crate) fn delete(&mut self, path: &str) -> Result<()> {
-        self.ask(&Method::DELETE, path, &Bytes::new()).map(drop)
+    /// Sends a request for long work. Returns the body, which works only within [`Api::block_on`].
+    pub(crate) fn begin<R: Serialize, A>(
+        &mut self,
+        call: &Call<R, Lines<A>>,
+        request: &R,
+    ) -> Result<Incoming> {
+        self.send_json(call.target(), &json(request)?).map(Response::into_body)
     }
 
     /// Sends a file and reads the answer. `headers` are further headers, and `file` opens the file.
     pub(crate) fn upload<T, B>(
         &mut self,
-        path: &str,
+        call: &Call<File, T>,
         headers: &[(&str, String)],
         file: impl Fn() -> Result<B>,
     ) -> Result<T>
@@ -162,7 +161,7 @@ impl Api {
         B::Error: Into<Box<dyn Error + Send + Sync>>,
     {
         let answer = self.request(CONVERTED, |host| {
-            let request = Request::put(path).header(HOST, host);
+            let request = head(call.target(), host);
             let request = headers.iter().fold(request, |it, (name, value)| it.header(*name, value));
             Ok(request.header(CONTENT_TYPE, "application/octet-stream").body(file()?)?)
         })?;
@@ -170,9 +169,14 @@ impl Api {
     }
 
     /// Asks at which position an upload with these headers continues.
-    pub(crate) fn offset(&mut self, path: &str, headers: &[(&str, String)]) -> Result<u64> {
+    pub(crate) fn offset<A>(
+        &mut self,
+        call: &Call<File, A>,
+        headers: &[(&str, String)],
+    ) -> Result<u64> {
+        let plan = call.clone().plan();
         let answer = self.request(ANSWER, |host| {
-            let request = Request::put(format!("{path}?plan=true")).header(HOST, host);
+            let request = head(plan.target(), host);
             let request = headers.iter().fold(request, |it, (name, value)| it.header(*name, value));
             Ok(request.body(Full::<Bytes>::default())?)
         })?;
@@ -181,9 +185,9 @@ impl Api {
 
     /// Sends a GET request for a disk. Returns the size of the disk if the answer consists of extents, and the body, which
     /// works only within [`Api::block_on`].
-    pub(crate) fn download(&mut self, path: &str) -> Result<(Option<u64>, Incoming)> {
+    pub(crate) fn download(&mut self, call: &Call<(), File>) -> Result<(Option<u64>, Incoming)> {
         let answer = self.request(ANSWER, |host| {
-            let request = Request::get(path).header(HOST, host).header(ACCEPT, extents::MEDIA_TYPE);
+            let request = head(call.target(), host).header(ACCEPT, extents::MEDIA_TYPE);
             Ok(request.body(Full::<Bytes>::default())?)
         })?;
         Ok((number(&answer, extents::SIZE), answer.into_body()))
@@ -192,11 +196,11 @@ impl Api {
     /// Changes the protocol of a connection, and returns the connection. It works only within [`Api::block_on`].
     pub(crate) fn upgrade(
         &mut self,
-        path: &str,
+        call: &Call<(), ()>,
         protocol: &str,
     ) -> Result<impl AsyncRead + AsyncWrite + Unpin + use<>> {
         let answer = self.request(ANSWER, |host| {
-            let request = Request::get(path).header(HOST, host).header(CONNECTION, "upgrade");
+            let request = head(call.target(), host).header(CONNECTION, "upgrade");
             Ok(request.header(UPGRADE, protocol).body(Full::<Bytes>::default())?)
         })?;
         Ok(self.block_on(trilith_http::upgraded(answer))?)
@@ -207,15 +211,14 @@ impl Api {
         self.runtime.block_on(work)
     }
 
-    fn ask(&mut self, method: &Method, path: &str, body: &Bytes) -> Result<Bytes> {
-        let answer = self.send(method, path, body)?;
+    fn ask(&mut self, target: &Target, body: &Bytes) -> Result<Bytes> {
+        let answer = self.send_json(target, body)?;
         self.whole(answer)
     }
 
-    fn send(&mut self, method: &Method, path: &str, body: &Bytes) -> Result<Response<Incoming>> {
+    fn send_json(&mut self, target: &Target, body: &Bytes) -> Result<Response<Incoming>> {
         self.request(ANSWER, |host| {
-            let request = Request::builder().method(method).uri(path).header(HOST, host);
-            let request = request.header(CONTENT_TYPE, "application/json");
+            let request = head(target, host).header(CONTENT_TYPE, "application/json");
             Ok(request.body(Full::new(body.clone()))?)
         })
     }
@@ -273,6 +276,15 @@ impl Api {
         }
         bail!("no node can answer:\n  {}", errors.join("\n  "))
     }
+}
+
+/// The beginning of a request to a node.
+fn head(target: &Target, host: &str) -> Builder {
+    Request::builder().method(target.method.as_str()).uri(&target.url).header(HOST, host)
+}
+
+fn json(request: &impl Serialize) -> Result<Bytes> {
+    Ok(serde_json::to_vec(request)?.into())
 }
 
 /// Repeats a request while a temporary snapshot is in its way. The API waits before each such refusal.

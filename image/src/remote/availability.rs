@@ -4,20 +4,16 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use hyper::Method;
-use serde_json::json;
 use trilith_cluster::fencing::{Availability, Fence, Hold, NewHold};
 use trilith_cluster::shutdown::site::Progress;
 use trilith_cluster::shutdown::ups::Reading;
+use trilith_endpoints as endpoints;
 use trilith_types::names::{NodeName, Period};
 
 use super::api::{Api, time};
 use super::show::{self, Output};
 use super::token::period;
 use crate::exit::{self, Exit};
-
-pub(super) const STATE: &str = "/v1/availability";
-pub(super) const HOLD: &str = "/v1/hold";
 
 /// The commands.
 #[derive(Debug, Subcommand)]
@@ -78,18 +74,13 @@ pub(crate) fn run(command: &Command) -> Result<Exit> {
         Command::Availability(output) => output.reach.with(|api| state(api, output)),
         Command::Primary(options) => options.output.reach.with(|api| primary(api, options)),
         Command::ConfirmOff(ConfirmOff { node, output }) => output.reach.with(|api| {
-            let path = format!("/v1/nodes/{node}/confirm-off");
-            show::print(
-                &api.change::<Availability>(&Method::POST, &path, &json!({}))?,
-                output.json,
-                text,
-            )
+            show::print(&api.call(&endpoints::confirm_off(&node), &())?, output.json, text)
         }),
         Command::Shutdown(options) => super::shutdown::run(options),
         Command::Hold(HoldOptions { length, output, end: _ }) => output.reach.with(|api| {
             match length.map(|length| NewHold { seconds: length.as_duration().as_secs() }) {
-                Some(hold) => api.change::<Hold>(&Method::PUT, HOLD, &hold).map(drop)?,
-                None => api.delete(HOLD)?,
+                Some(hold) => api.call(&endpoints::hold(), &hold).map(drop)?,
+                None => api.run(&endpoints::end_hold())?,
             }
             state(api, output)
         }),
@@ -97,16 +88,14 @@ pub(crate) fn run(command: &Command) -> Result<Exit> {
 }
 
 fn state(api: &mut Api, output: &Output) -> Result<Exit> {
-    show::print(&api.get::<Availability>(STATE)?, output.json, text)
+    show::print(&api.get(&endpoints::get_availability())?, output.json, text)
 }
 
 fn primary(api: &mut Api, Primary { node, output }: &Primary) -> Result<Exit> {
     let name = node.as_ref().map(|node| api.node(node)).transpose()?;
     let state: Availability = match name.transpose() {
-        Ok(Some(name)) => {
-            api.change(&Method::POST, &format!("/v1/nodes/{name}/primary"), &json!({}))?
-        }
-        Ok(None) => api.get(STATE)?,
+        Ok(Some(name)) => api.call(&endpoints::make_primary(&name), &())?,
+        Ok(None) => api.get(&endpoints::get_availability())?,
         Err(reason) => return Ok(exit::usage(&reason)),
     };
     show::print(&state, output.json, |state| format!("{}\n", holder(state)))

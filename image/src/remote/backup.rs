@@ -7,11 +7,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use clap::{ArgGroup, Args, Subcommand};
-use hyper::{Method, StatusCode};
+use hyper::StatusCode;
 use trilith_cluster::backups::Backup;
-use trilith_cluster::backups::api::{BackupList, ClusterFiles, CreateBackups, path};
-use trilith_cluster::vms::api::VmList;
+use trilith_cluster::backups::api::{ClusterFiles, CreateBackups};
+use trilith_cluster::vms::api::VmPage;
 use trilith_config::secrets::Secret;
+use trilith_endpoints as endpoints;
 
 use super::api::{Api, Refusal, time};
 use super::show::{Output, print};
@@ -117,11 +118,7 @@ pub(crate) fn run(command: &Command) -> Result<Exit> {
         Command::Key(options) => key::run(options),
         Command::Create { names, work } => match super::vm::names::expand(names) {
             Ok(vms) => work.run(|api, it| {
-                Ok(vec![api.change(
-                    &Method::POST,
-                    &format!("/v1/targets/{it}/backups"),
-                    &CreateBackups { vms },
-                )?])
+                Ok(vec![api.call(&endpoints::create_backups(&it), &CreateBackups { vms })?])
             }),
             Err(reason) => Ok(exit::usage(&reason)),
         },
@@ -131,9 +128,9 @@ pub(crate) fn run(command: &Command) -> Result<Exit> {
         Command::Restore(options) => restore::vm(options),
         Command::RestoreDisk(options) => restore::disk(options),
         Command::Recover(options) => restore::cluster(options),
-        Command::Verify(work) => work.run(|api, it| {
-            Ok(vec![api.change(&Method::POST, &format!("/v1/targets/{it}/verify"), &())?])
-        }),
+        Command::Verify(work) => {
+            work.run(|api, it| Ok(vec![api.call(&endpoints::verify_backups(&it), &())?]))
+        }
         Command::Delete { choice, all, yes, work } => work.run(|api, target| {
             let found = list(api, target, Some(&choice.name))?;
             let one = choice.among(&found)?;
@@ -149,7 +146,7 @@ pub(crate) fn run(command: &Command) -> Result<Exit> {
                 *yes || confirmed(&format!("{which} of {} will be lost.", choice.name))?,
                 "nothing is deleted"
             );
-            ids.iter().map(|id| api.change(&Method::DELETE, &path(target, id), &())).collect()
+            ids.iter().map(|id| api.call(&endpoints::delete_backup(target, id), &())).collect()
         }),
         Command::TakeOver { yes, place } => place.with(|api, it| take_over(api, it, *yes)),
         Command::Jobs(output) => jobs::list(output),
@@ -165,11 +162,8 @@ fn targets(api: &mut Api) -> Result<BTreeMap<String, bool>> {
         let all = config.settings.backups.targets.iter();
         return Ok(all.map(|(name, it)| (name.to_string(), it.is_read_only())).collect());
     }
-    let list: serde_json::Value = api.get("/v1/targets")?;
-    let all = list["targets"].as_array().into_iter().flatten();
-    Ok(all
-        .filter_map(|it| Some((it["name"].as_str()?.to_owned(), it["read_only"].as_bool()?)))
-        .collect())
+    let list = api.get(&endpoints::list_targets())?;
+    Ok(list.targets.into_iter().map(|target| (target.name, target.read_only)).collect())
 }
 
 impl Place {
@@ -188,10 +182,7 @@ impl Place {
 }
 
 fn list(api: &mut Api, target: &str, name: Option<&str>) -> Result<Vec<Backup>> {
-    let query = url::form_urlencoded::Serializer::new(String::new())
-        .extend_pairs(name.map(|it| ("name", it)))
-        .finish();
-    Ok(api.get::<BackupList>(&format!("/v1/targets/{target}/backups?{query}"))?.backups)
+    Ok(api.get(&endpoints::list_backups(target).optional_query("name", name))?.backups)
 }
 
 /// Prints backups. The list of all also names the VMs that have none.
@@ -199,8 +190,8 @@ fn show(api: &mut Api, target: &str, name: Option<&str>, json: bool) -> Result<E
     let all = list(api, target, name)?;
     print(&*all, json, table)?;
     if name.is_none() && targets(api)?.get(target) == Some(&false) {
-        let (VmList { vms }, saved) =
-            (api.get("/v1/vms")?, all.iter().map(|it| &*it.id.series).collect::<BTreeSet<_>>());
+        let VmPage { vms, .. } = api.get(&endpoints::list_vms())?;
+        let saved: BTreeSet<_> = all.iter().map(|it| &*it.id.series).collect();
         let names: Vec<&str> = vms
             .iter()
             .filter(|vm| !saved.contains(vm.id.as_str()))
@@ -218,7 +209,7 @@ fn take_over(api: &mut Api, target: &str, yes: bool) -> Result<Exit> {
         "The other installation will make no more backups on {target}, and this one will delete its old ones."
     );
     anyhow::ensure!(yes || confirmed(&warning)?, "nothing has changed");
-    api.store(&format!("/v1/targets/{target}/owner"), &())?;
+    api.run(&endpoints::take_over_target(target))?;
     exit::note(&format!("this installation owns {target}"));
     Ok(Exit::Ok)
 }
@@ -239,7 +230,7 @@ pub(crate) fn store_files(cluster: Cluster, admin: Secret, secrets: &Path) -> Re
     };
     for (name, _) in targets.iter().filter(|(_, it)| !it.is_read_only()) {
         let note = loop {
-            match api.store(&format!("/v1/targets/{name}/files"), &files) {
+            match api.send(&endpoints::back_up_files(&name), &files) {
                 // Nothing reports that the API has started.
                 Err(error) if may_restart(&error) && Instant::now() < end => {
                     std::thread::sleep(Duration::from_secs(1));

@@ -2,10 +2,10 @@
 
 use anyhow::{Result, ensure};
 use clap::Args;
-use hyper::Method;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use trilith_cluster::access::endings::{Dependent, Fate};
+use trilith_cluster::access::endings::{Dependent, DependentList, Fate};
+use trilith_endpoints::Call;
 
 use super::api::Api;
 use super::show;
@@ -32,16 +32,15 @@ struct Plan {
 
 impl Ending {
     /// Shows the plan of a request, asks if necessary, and sends the request. With a `warning`, it always asks.
-    pub(super) fn send<T: DeserializeOwned>(
+    pub(super) fn send<R: Serialize, A: DeserializeOwned>(
         &self,
         api: &mut Api,
-        (method, path): (Method, &str),
-        body: &impl Serialize,
+        call: Call<R, A>,
+        request: &R,
         warning: Option<&str>,
-    ) -> Result<Option<T>> {
-        let (first, further) = if self.keep { ("?keep=true", "&keep=true") } else { ("", "") };
-        let plan: Option<Plan> =
-            api.change_or_empty(&method, &format!("{path}?plan=true{further}"), body)?;
+    ) -> Result<Option<A>> {
+        let call = call.optional_query("keep", self.keep.then_some(true));
+        let plan = api.call_or_empty(&call.clone().plan().answered_by::<Plan>(), request)?;
         let dependents = plan.and_then(|it| it.dependents).unwrap_or_else(|| {
             exit::note(
                 "the node has an older release, which leaves dependent tokens and accounts valid",
@@ -54,17 +53,17 @@ impl Ending {
         if let Some(question) = question(warning, &dependents) {
             ensure!(self.yes || confirmed(&question)?, "nothing has changed");
         }
-        api.change_or_empty(&method, &format!("{path}{first}"), body)
+        api.call_or_empty(&call, request)
     }
 
     /// The same for a request without a body and without an answer.
     pub(super) fn send_empty(
         &self,
         api: &mut Api,
-        request: (Method, &str),
+        call: Call<(), DependentList>,
         warning: Option<&str>,
     ) -> Result<()> {
-        self.send::<()>(api, request, &(), warning).map(drop)
+        self.send(api, call, &(), warning).map(drop)
     }
 }
 

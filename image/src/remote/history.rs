@@ -6,8 +6,8 @@ use anyhow::Result;
 use clap::{Args, value_parser};
 use trilith_cluster::history::{Entry, HistoryPage, Logs, MOST};
 use trilith_cluster::problems::line;
+use trilith_endpoints::{self as endpoints, Call};
 use trilith_types::names::{Period, VmName};
-use url::form_urlencoded::Serializer;
 
 use super::api::time;
 use super::show::{self, Output, print};
@@ -77,7 +77,8 @@ pub(crate) fn run(
     Options { text, kind, who, object, since, limit, before, output }: Options,
 ) -> Result<Exit> {
     let limit = Some(limit.to_string());
-    let query = query(
+    let call = with_query(
+        endpoints::search_history(),
         since,
         [
             ("search", text),
@@ -89,19 +90,15 @@ pub(crate) fn run(
         ],
     );
     output.reach.with(|api| {
-        print(
-            &api.get(&format!("/v1/history?{query}"))?,
-            output.json,
-            |HistoryPage { entries, next }| {
-                let more =
-                    next.as_ref().map_or_default(|next| format!("older events: --before {next}\n"));
-                show::list(
-                    ["time", "kind", "who", "objects", "event"],
-                    entries.iter().map(row),
-                    "no events",
-                ) + &more
-            },
-        )
+        print(&api.get(&call)?, output.json, |HistoryPage { entries, next }| {
+            let more =
+                next.as_ref().map_or_default(|next| format!("older events: --before {next}\n"));
+            show::list(
+                ["time", "kind", "who", "objects", "event"],
+                entries.iter().map(row),
+                "no events",
+            ) + &more
+        })
     })
 }
 
@@ -111,7 +108,8 @@ pub(crate) fn logs(
 ) -> Result<Exit> {
     let (vm, priority, most) =
         (vm.map(String::from), priority.map(|it| it.to_string()), Some(lines.to_string()));
-    let query = query(
+    let call = with_query(
+        endpoints::search_logs(),
         since,
         [
             ("search", text),
@@ -123,7 +121,7 @@ pub(crate) fn logs(
         ],
     );
     output.reach.with(|api| {
-        let logs: Logs = api.get(&format!("/v1/logs?{query}"))?;
+        let logs: Logs = api.get(&call)?;
         print(&logs, output.json, |logs| {
             logs.lines.iter().map(|it| format!("{} {}", it.node, it.line) + "\n").collect()
         })?;
@@ -137,7 +135,11 @@ pub(crate) fn logs(
     })
 }
 
-fn query(since: Option<Period>, options: [(&str, Option<String>); 6]) -> String {
+fn with_query<A>(
+    call: Call<(), A>,
+    since: Option<Period>,
+    options: [(&str, Option<String>); 6],
+) -> Call<(), A> {
     let since = since.map(|it| {
         UNIX_EPOCH
             .elapsed()
@@ -146,11 +148,8 @@ fn query(since: Option<Period>, options: [(&str, Option<String>); 6]) -> String 
             .as_secs()
             .to_string()
     });
-    let given = options
-        .into_iter()
-        .chain([("since", since)])
-        .filter_map(|(name, value)| Some((name, value?)));
-    Serializer::new(String::new()).extend_pairs(given).finish()
+    let all = options.into_iter().chain([("since", since)]);
+    all.fold(call, |call, (name, value)| call.optional_query(name, value))
 }
 
 fn row(Entry { at, kind, who, from, action, objects, outcome, .. }: &Entry) -> [String; 5] {

@@ -13,6 +13,7 @@ use serde::de::DeserializeOwned;
 use trilith_cluster::vms::Image;
 use trilith_cluster::vms::api::ImageList;
 use trilith_cluster::vms::file::ImageEntry;
+use trilith_endpoints as endpoints;
 use trilith_node::diagnosis::table;
 use trilith_types::names::{BadValue, ImageName, size};
 
@@ -28,9 +29,6 @@ use crate::terminal::confirmed;
 use disk::Disk;
 use part::Scratch;
 use source::Checksum;
-
-/// The path of all images in the API.
-const IMAGES: &str = "/v1/images";
 
 /// Add, list and delete the images from which VMs are created.
 #[derive(Debug, Subcommand)]
@@ -94,7 +92,7 @@ impl DiskFile {
     pub(super) fn send<T: DeserializeOwned>(
         &self,
         api: &mut Api,
-        place: send::Place<'_>,
+        place: send::Place<'_, T>,
         digest: Digest,
         progress: Progress,
     ) -> Result<T> {
@@ -159,14 +157,14 @@ pub(crate) fn run(command: &Command) -> Result<Exit> {
             Ok(Exit::Ok)
         }
         Command::List(options) => options.reach.with(|api| {
-            let ImageList { images, .. } = api.get(IMAGES)?;
+            let ImageList { images, .. } = api.get(&endpoints::list_images())?;
             if !options.json {
                 note_uploads(api);
             }
             print(images.as_slice(), options.json, list)
         }),
         Command::Show(options) => options.reach.with(|api| {
-            let image: Image = api.get(&path(&options.name))?;
+            let image: Image = api.get(&endpoints::get_image(&options.name))?;
             print(&image, options.json, full)
         }),
         Command::Delete(options) => options.one.reach.with(|api| delete(api, options)),
@@ -175,7 +173,8 @@ pub(crate) fn run(command: &Command) -> Result<Exit> {
 
 /// Names the unfinished uploads, if Ceph answers.
 fn note_uploads(api: &mut Api) {
-    let all: ImageList = api.get(&format!("{IMAGES}?uploads=true")).unwrap_or_default();
+    let all: ImageList =
+        api.get(&endpoints::list_images().query("uploads", &true)).unwrap_or_default();
     for name in all.uploads {
         exit::note(&format!(
             "the upload of {name} is unfinished: if it was given up, `trilith image delete {name}` frees its space"
@@ -185,23 +184,24 @@ fn note_uploads(api: &mut Api) {
 
 fn add(api: &mut Api, options: &AddOptions) -> Result<Exit> {
     let AddOptions { name, file, json, reach: _ } = options;
-    let ImageList { images, .. } = api.get(IMAGES)?;
+    let ImageList { images, .. } = api.get(&endpoints::list_images())?;
     // Before a file is downloaded and sent for nothing.
     if images.iter().any(|image| image.name == *name) {
         exit::note(&format!("there is an image {name} already: choose another name or delete it"));
         return Ok(Exit::Failed);
     }
     let progress = Progress::start();
-    let image: Image = file.send(api, (&path(name), Vec::new()), Digest::Sha256, progress)?;
+    let image: Image =
+        file.send(api, (&endpoints::add_image(name), Vec::new()), Digest::Sha256, progress)?;
     progress.step(&format!("{name} is ready"));
     print(&image, *json, full)
 }
 
 fn delete(api: &mut Api, options: &DeleteOptions) -> Result<Exit> {
     let DeleteOptions { one: OneOptions { name, json, reach: _ }, yes } = options;
-    let image: Image = match api.get(&path(name)) {
+    let image: Image = match api.get(&endpoints::get_image(name)) {
         Err(error) if is_missing(&error) => {
-            api.delete(&path(name))?;
+            api.run(&endpoints::delete_image(name))?;
             exit::note(&format!("the interrupted upload of {name} is removed"));
             return Ok(Exit::Ok);
         }
@@ -211,7 +211,7 @@ fn delete(api: &mut Api, options: &DeleteOptions) -> Result<Exit> {
         exit::note("nothing is deleted");
         return Ok(Exit::Failed);
     }
-    api.delete(&path(name))?;
+    api.run(&endpoints::delete_image(name))?;
     if *json { print(&image, true, full) } else { Ok(Exit::Ok) }
 }
 
@@ -233,11 +233,6 @@ fn full(image: &Image) -> String {
         ["added".to_owned(), format!("{} by {creator}", time(*created))],
     ];
     table::lines(&rows).into_iter().map(|line| line + "\n").collect()
-}
-
-/// The path of an image in the API.
-fn path(name: &ImageName) -> String {
-    format!("{IMAGES}/{name}")
 }
 
 /// Parses the name of an image on the command line.

@@ -6,8 +6,9 @@ use std::net::IpAddr;
 use anyhow::Result;
 use clap::Args;
 use serde_json::{Value, json};
-use trilith_cluster::networks::api::{PublicList, PublicView};
-use trilith_cluster::vms::api::{VmList, VmView};
+use trilith_cluster::networks::api::PublicView;
+use trilith_cluster::vms::api::{VmPage, VmView};
+use trilith_endpoints as endpoints;
 use trilith_types::networks::{Target, Transport};
 
 use super::api::Reach;
@@ -38,11 +39,11 @@ pub(crate) struct Options {
 /// Runs the command.
 pub(crate) fn run(Options { list, host, private, reach }: &Options) -> Result<Exit> {
     reach.with(|api| {
-        let VmList { vms } = api.get("/v1/vms")?;
+        let VmPage { vms, .. } = api.get(&endpoints::list_vms())?;
         let publics = if *private {
             Vec::new()
         } else {
-            api.get::<PublicList>("/v1/public-addresses")?.publics
+            api.get(&endpoints::list_public_addresses())?.publics
         };
         let answer = if let (false, Some(name)) = (*list, host) {
             let vm = vms.iter().find(|it| it.name.as_str() == name);

@@ -12,9 +12,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use clap::{ArgGroup, Args};
 use hyper::StatusCode;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use trilith_cluster::vms::api::About;
 use trilith_config::secrets::Secret;
+use trilith_endpoints::{self as endpoints, IdentityView};
 use trilith_types::names::{BadValue, ClusterName, Fingerprint};
 use url::Url;
 
@@ -82,13 +83,6 @@ pub(crate) struct Logout {
     name: Option<ClusterName>,
 }
 
-/// The answer of `/v1/identity`.
-#[derive(Deserialize)]
-struct Identity {
-    name: String,
-    role: String,
-}
-
 /// A login in the list.
 #[derive(Serialize)]
 struct Listed {
@@ -142,7 +136,7 @@ impl Options {
             .transpose()?;
         let authorities = self.authorities(url, file.as_ref(), &all)?;
         let mut api = Api::at(url, trust::connector(&authorities)?)?;
-        let About { cluster, .. } = api.get("/v1")?;
+        let About { cluster, .. } = api.get(&endpoints::about())?;
         let name = self.name.clone().unwrap_or_else(|| cluster.clone());
         let former = all.iter().find(|it| it.name == name);
         ensure!(
@@ -159,7 +153,7 @@ impl Options {
         };
         let (url, identity, is_sign_in) = (url.to_owned(), String::new(), given.is_none());
         let mut login = Login { name, cluster, url, authorities, identity, token, is_sign_in };
-        let Identity { name, role } = identify(&login)?;
+        let IdentityView { name, role } = identify(&login)?;
         login.identity = name;
         store.add(&login)?;
         eprintln!("signed in to {} as {} with the role {role}", login.cluster, login.identity);
@@ -205,10 +199,10 @@ impl Options {
 }
 
 /// Asks the cluster for the holder of a token.
-fn identify(login: &Login) -> Result<Identity> {
+fn identify(login: &Login) -> Result<IdentityView> {
     let (mut api, since) = (Api::logged_in(login)?, Instant::now());
     loop {
-        match api.get("/v1/identity") {
+        match api.get(&endpoints::get_identity()) {
             // The record of a new token reaches the other nodes a moment later.
             Err(error)
                 if has_code(&error, StatusCode::UNAUTHORIZED) && since.elapsed() < SPREAD =>
@@ -253,7 +247,8 @@ pub(crate) fn logout(Logout { name }: &Logout) -> Result<Exit> {
 /// Ends the sign-in of a login, if it has one that is still valid.
 fn end(login: &Login) -> Result<()> {
     if login.is_sign_in
-        && let Err(error) = Api::logged_in(login).and_then(|mut api| api.delete(sign_in::PATH))
+        && let Err(error) =
+            Api::logged_in(login).and_then(|mut api| api.run(&endpoints::sign_out()))
         && !has_code(&error, StatusCode::UNAUTHORIZED)
     {
         return Err(error

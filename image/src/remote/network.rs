@@ -6,11 +6,11 @@ use std::net::IpAddr;
 use anyhow::Result;
 use clap::builder::TypedValueParser;
 use clap::{Args, Subcommand};
-use hyper::Method;
 use ipnet::IpNet;
 use trilith_cluster::networks::api::{
     ChangeNetwork, NetworkList, NetworkView, NewNetwork, PortList, Way,
 };
+use trilith_endpoints::{self as endpoints, Call};
 use trilith_types::names::{BadValue, DomainName, NetName, VmName};
 use trilith_types::networks::rules::Protocol;
 use trilith_types::networks::{Exit as WayOut, Kind, Subnet};
@@ -29,9 +29,6 @@ mod port; // the ports of VMs
 mod public; // public addresses, forwarded ports and load balancers
 mod reserved; // reserved addresses
 mod tenant; // tenants
-
-/// The path of all networks in the API.
-const NETWORKS: &str = "/v1/networks";
 
 /// Create and inspect networks for VMs, their security groups and public addresses.
 #[derive(Debug, Subcommand)]
@@ -152,24 +149,26 @@ pub(crate) struct Explain {
 pub(crate) fn run(command: &Command) -> Result<Exit> {
     match command {
         Command::Create(options) => create(options),
-        Command::List(output) => {
-            output.reach.with(|api| print(&api.get(NETWORKS)?, output.json, list))
-        }
+        Command::List(output) => output
+            .reach
+            .with(|api| print(&api.get(&endpoints::list_networks())?, output.json, list)),
         Command::Show(One { name, output }) => output.reach.with(|api| {
-            let PortList { mut ports } = api.get(port::PORTS)?;
+            let PortList { mut ports } = api.get(&endpoints::list_ports())?;
             ports.retain(|port| port.network == *name);
-            print(&api.get(&path(NETWORKS, name))?, output.json, |it| {
+            print(&api.get(&endpoints::get_network(name))?, output.json, |it| {
                 format!("{}\n{}", full(it), port::list(&ports))
             })
         }),
         Command::Set(Set { exit, domain, one: One { name, output } }) => output.reach.with(|api| {
             let change =
                 ChangeNetwork { exit: *exit, domain: domain.clone(), reserved: None, acl: None };
-            print(&api.change(&Method::PATCH, &path(NETWORKS, name), &change)?, output.json, full)
+            print(&api.call(&endpoints::change_network(name), &change)?, output.json, full)
         }),
-        Command::Delete(options) => {
-            options.run(NETWORKS, "network", "its ACL and its reservations")
-        }
+        Command::Delete(options) => options.run(
+            &endpoints::delete_network(&options.one.name),
+            "network",
+            "its ACL and its reservations",
+        ),
         Command::Reserve(options) => reserved::reserve(options),
         Command::Release(address) => reserved::release(address),
         Command::Acl(command) => acl::run(command),
@@ -179,7 +178,12 @@ pub(crate) fn run(command: &Command) -> Result<Exit> {
         Command::Tenant(command) => tenant::run(command),
         Command::Explain(Explain { from, to, protocol, output }) => output.reach.with(|api| {
             print(
-                &api.get(&format!("/v1/network-way?from={from}&to={to}&protocol={protocol}"))?,
+                &api.get(
+                    &endpoints::explain_network_way()
+                        .query("from", from)
+                        .query("to", to)
+                        .query("protocol", protocol),
+                )?,
                 output.json,
                 way,
             )
@@ -222,32 +226,28 @@ fn create(options: &Create) -> Result<Exit> {
         file: None,
     };
     output.reach.with(|api| {
-        print(&api.change(&Method::PUT, &path(NETWORKS, name), &request)?, output.json, full)
+        print(&api.call(&endpoints::create_network(name), &request)?, output.json, full)
     })
 }
 
 impl Delete {
     /// Asks, unless the API would refuse the deletion, and deletes the record.
-    fn run(&self, all: &str, kind: &str, parts: &str) -> Result<Exit> {
+    fn run(&self, deletion: &Call<(), ()>, kind: &str, parts: &str) -> Result<Exit> {
         let One { name, output } = &self.one;
         output.reach.with(|api| {
             if !self.yes {
-                api.delete(&format!("{}?plan=true", path(all, name)))?;
+                api.run(&deletion.clone().plan())?;
             }
             agree(self.yes, &format!("The {kind} {name} will be deleted, with {parts}."))?;
-            delete(api, all, &self.one)
+            delete(api, deletion, &self.one)
         })
     }
 }
 
 /// Deletes a record, and prints its name.
-fn delete(api: &mut Api, all: &str, One { name, output }: &One) -> Result<Exit> {
-    api.delete(&path(all, name))?;
+fn delete(api: &mut Api, deletion: &Call<(), ()>, One { name, output }: &One) -> Result<Exit> {
+    api.run(deletion)?;
     print(name, output.json, |name| format!("{name} is deleted\n"))
-}
-
-fn path(all: &str, name: &NetName) -> String {
-    format!("{all}/{name}")
 }
 
 fn joined<T: Display>(items: impl IntoIterator<Item = T>) -> String {

@@ -19,11 +19,11 @@ use trilith_cluster::shutdown::Action;
 use trilith_config::cluster_file::DiskSelector;
 use trilith_config::operators;
 use trilith_config::secrets::Secret;
-use trilith_node::diagnosis::PARTS;
 use trilith_node::diagnosis::disks::{self, Disk, TriedRule};
 use trilith_node::diagnosis::hardware::{self, Component};
 use trilith_node::diagnosis::journal::Line;
 use trilith_node::diagnosis::net::Net;
+use trilith_node::diagnosis::{DISKS, LOGS, NET, PARTS, STATUS};
 use trilith_types::names::{ClusterName, NodeName};
 use trilith_types::status::{NodeStatus, text};
 
@@ -253,18 +253,18 @@ pub(crate) fn credential(
 fn show(agent: &mut Agent, question: &Question) -> Result<()> {
     match question {
         Question::Status { json } => {
-            let status: NodeStatus = serde_json::from_slice(&agent.get("/v1/status")?)?;
+            let status: NodeStatus = serde_json::from_slice(&agent.get(STATUS)?)?;
             let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs();
             print(*json, &status, |status| {
                 text::full(status, now).lines().map(Into::into).collect()
             })
         }
         Question::Net { json } => {
-            let net: Net = serde_json::from_slice(&agent.get("/v1/net")?)?;
+            let net: Net = serde_json::from_slice(&agent.get(NET)?)?;
             print(*json, &net, Net::lines)
         }
         Question::Disks(DisksOptions { json, rule }) => {
-            let disks: Vec<Disk> = serde_json::from_slice(&agent.get("/v1/disks")?)?;
+            let disks: Vec<Disk> = serde_json::from_slice(&agent.get(DISKS)?)?;
             match rule {
                 Some(rule) => print(*json, &disks::try_rule(rule, &disks), TriedRule::lines),
                 None => print(*json, &disks, |disks| disks::lines(disks)),
@@ -305,7 +305,7 @@ fn logs(agent: &mut Agent, options: &LogsOptions) -> Result<()> {
         boot.map(|boot| format!("boot={boot}")),
     ];
     let query = parts.into_iter().flatten().collect::<Vec<_>>().join("&");
-    agent.lines(&format!("/v1/logs?{query}"), |text| {
+    agent.lines(&format!("{LOGS}?{query}"), |text| {
         let line: Line = serde_json::from_str(text)?;
         let shown = if *json { text.to_owned() } else { line.to_string() };
         config::print(&format!("{shown}\n"))

@@ -2,17 +2,14 @@
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use hyper::Method;
 use trilith_cluster::access::operators::{RevokedList, RevokedOperator};
+use trilith_endpoints as endpoints;
 use trilith_types::names::{BadValue, PersonName};
 
 use super::api::{Reach, time};
 use super::ending::Ending;
 use super::show;
 use crate::exit::Exit;
-
-/// The path of all revoked operators in the API.
-const REVOKED: &str = "/v1/revoked-operators";
 
 /// Revoke the certificates of people before they expire.
 ///
@@ -59,17 +56,17 @@ pub(crate) struct ListOptions {
 pub(crate) fn run(command: &Command) -> Result<Exit> {
     match command {
         Command::Revoke { person: NameOptions { name, reach }, ending } => reach.with(|api| {
-            ending.send_empty(api, (Method::PUT, &format!("{REVOKED}/{name}")), None)?;
+            ending.send_empty(api, endpoints::revoke_operator(&name), None)?;
             eprintln!("the certificates of {name} are revoked");
             Ok(Exit::Ok)
         }),
         Command::Restore(NameOptions { name, reach }) => reach.with(|api| {
-            api.delete(&format!("{REVOKED}/{name}"))?;
+            api.run(&endpoints::restore_operator(&name))?;
             eprintln!("the certificates of {name} are valid again, unless they have expired");
             Ok(Exit::Ok)
         }),
         Command::List(ListOptions { json, reach }) => reach.with(|api| {
-            let RevokedList { operators } = api.get(REVOKED)?;
+            let RevokedList { operators } = api.get(&endpoints::list_revoked_operators())?;
             show::print(operators.as_slice(), *json, list)
         }),
     }

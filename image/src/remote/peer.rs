@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
-use hyper::Method;
-use trilith_cluster::replicas::api::{InvitePeer, JoinPeer, PeerInvitation, PeerList, PeerView};
+use trilith_cluster::replicas::api::{InvitePeer, JoinPeer, PeerInvitation, PeerView};
 use trilith_cluster::replicas::peers::{Invitation, WithoutPeer, address};
+use trilith_endpoints as endpoints;
 use trilith_types::names::{BadValue, ClusterName};
 
 use super::api::{Api, Reach};
@@ -18,8 +18,6 @@ use crate::exit::{self, Exit};
 use crate::terminal::agree;
 use crate::words::Words;
 
-/// The path of all peers in the API.
-const PEERS: &str = "/v1/peers";
 /// The most bytes that are read of an invitation.
 const LONGEST: u64 = 64 << 10;
 
@@ -98,22 +96,22 @@ pub(crate) fn run(command: &Command) -> Result<Exit> {
     match command {
         Command::Invite { name, address, replace, reach } => reach.with(|api| {
             let request = InvitePeer { addresses: address.clone(), replace: *replace };
-            let PeerInvitation { invitation } = api.change(&Method::POST, &format!("{PEERS}/{name}/invite"), &request)?;
+            let PeerInvitation { invitation } = api.call(&endpoints::invite_peer(&name), &request)?;
             config::print(&format!("{}\n", invitation.reveal()))?;
             exit::note(&format!("give the invitation to `trilith peer join` in the cluster {name}, and keep it secret until then"));
             Ok(Exit::Ok)
         }),
         Command::Join { file, name, replace, output } => {
             let invitation = read(file.as_deref())?;
-            let path = format!("{PEERS}/{}/join", name.as_ref().unwrap_or(&invitation.cluster));
+            let call = endpoints::join_peer(name.as_ref().unwrap_or(&invitation.cluster));
             let request = JoinPeer { invitation: invitation.text(), replace: *replace };
-            output.reach.with(|api| print(&[api.change(&Method::POST, &path, &request)?][..], output.json, table))
+            output.reach.with(|api| print(&[api.call(&call, &request)?][..], output.json, table))
         }
-        Command::List(output) => output.reach.with(|api| print(&*api.get::<PeerList>(PEERS)?.peers, output.json, table)),
+        Command::List(output) => output.reach.with(|api| print(&*api.get(&endpoints::list_peers())?.peers, output.json, table)),
         Command::Set(options) => options.output.reach.with(|api| set(api, options)),
         Command::Remove { name, yes, reach } => reach.with(|api| {
             agree(*yes, &format!("The pairing with {name} and its rules will be deleted."))?;
-            api.delete(&format!("{PEERS}/{name}")).map(|()| Exit::Ok)
+            api.run(&endpoints::remove_peer(&name)).map(|()| Exit::Ok)
         }),
     }
 }
@@ -139,7 +137,7 @@ fn set(
     api: &mut Api,
     SetOptions { name, network, pool, moves, without_peer, output }: &SetOptions,
 ) -> Result<Exit> {
-    let peer = api.get::<PeerList>(PEERS)?.peers.into_iter().find(|it| it.name == *name);
+    let peer = api.get(&endpoints::list_peers())?.peers.into_iter().find(|it| it.name == *name);
     let mut rules = peer
         .with_context(|| format!("there is no peer {name}: `trilith peer list` shows all"))?
         .rules;
@@ -151,7 +149,7 @@ fn set(
     if let Some(rule) = without_peer {
         rules.without_peer = if rule == "wait" { WithoutPeer::Wait } else { WithoutPeer::Start };
     }
-    print(&[api.change(&Method::PUT, &format!("{PEERS}/{name}"), &rules)?][..], output.json, table)
+    print(&[api.call(&endpoints::set_peer(&name), &rules)?][..], output.json, table)
 }
 
 fn table(peers: &[PeerView]) -> String {

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use serde::de::DeserializeOwned;
+use trilith_endpoints::Call;
 
 use super::api::{Api, Refusal};
 
@@ -16,12 +17,12 @@ const SILENCE: Duration = Duration::from_mins(2);
 ///
 /// # Errors
 /// The API refuses the request, or no node answers for [`SILENCE`].
-pub(super) fn poll<T: DeserializeOwned>(api: &mut Api, path: &str) -> Result<T> {
+pub(super) fn poll<T: DeserializeOwned>(api: &mut Api, call: &Call<(), T>) -> Result<T> {
     let begin = Instant::now();
     loop {
         // No event reports a change.
         std::thread::sleep(AGAIN);
-        match api.get(path) {
+        match api.get(call) {
             Err(error) if !error.is::<Refusal>() && begin.elapsed() < SILENCE => {}
             answer => return answer,
         }

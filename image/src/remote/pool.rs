@@ -2,17 +2,15 @@
 
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
-use trilith_cluster::usage::{self, Consumer, ConsumerKind, Leftover, Usage};
+use trilith_cluster::usage::{Consumer, ConsumerKind, Leftover, Usage};
 use trilith_cluster::vms::pools::{Pool, PoolList};
+use trilith_endpoints as endpoints;
 use trilith_types::names::size;
 
 use super::api::{Api, Reach};
 use super::show::{self, Output};
 use crate::exit::{self, Exit};
 use crate::terminal::agree;
-
-/// The path of all pools in the API.
-const POOLS: &str = "/v1/pools";
 
 /// Show the space for the disks of VMs.
 #[derive(Debug, Subcommand)]
@@ -46,18 +44,18 @@ pub(crate) struct CleanOptions {
 pub(crate) fn run(command: &Command) -> Result<Exit> {
     match command {
         Command::List(output) => output.reach.with(|api| {
-            let PoolList { pools } = api.get(POOLS)?;
+            let PoolList { pools } = api.get(&endpoints::list_pools())?;
             show::print(pools.as_slice(), output.json, list)
         }),
         Command::Usage(output) => output
             .reach
-            .with(|api| show::print(&api.get::<Usage>(usage::PATH)?, output.json, consumers)),
+            .with(|api| show::print(&api.get(&endpoints::get_usage())?, output.json, consumers)),
         Command::Clean(CleanOptions { yes, reach }) => reach.with(|api| clean(api, *yes)),
     }
 }
 
 fn clean(api: &mut Api, yes: bool) -> Result<Exit> {
-    let Usage { leftovers: all, .. } = api.get(usage::PATH)?;
+    let Usage { leftovers: all, .. } = api.get(&endpoints::get_usage())?;
     show::print(all.as_slice(), false, leftovers)?;
     if all.is_empty() {
         return Ok(Exit::Ok);
@@ -67,10 +65,10 @@ fn clean(api: &mut Api, yes: bool) -> Result<Exit> {
         "This data will be lost. If the cluster has lost its records, restore them first: it may be the only copy of your VMs.",
     )?;
     for Leftover { name, .. } in &all {
-        api.delete(&format!("/v1/leftovers/{name}"))
+        api.run(&endpoints::delete_leftover(&name))
             .with_context(|| format!("cannot remove {name}"))?;
     }
-    let Usage { leftovers: rest, .. } = api.get(usage::PATH)?;
+    let Usage { leftovers: rest, .. } = api.get(&endpoints::get_usage())?;
     for leftover in &all {
         let state = if rest.iter().any(|it| it.name == leftover.name) { "is being" } else { "is" };
         exit::note(&format!("{} {state} removed", leftover.name));
@@ -80,7 +78,7 @@ fn clean(api: &mut Api, yes: bool) -> Result<Exit> {
 
 /// The measurements for a column of a list. Without them, as from an earlier release, the list has no such column.
 pub(super) fn usage(api: &mut Api) -> Usage {
-    api.get(usage::PATH).unwrap_or_default()
+    api.get(&endpoints::get_usage()).unwrap_or_default()
 }
 
 /// The heading of that column.
@@ -114,7 +112,7 @@ fn leftovers(all: &[Leftover]) -> String {
 
 /// Warns of pools that are nearly full. Errors are left to the request that follows.
 pub(super) fn warn(api: &mut Api) {
-    let PoolList { pools } = api.get(POOLS).unwrap_or_default();
+    let PoolList { pools } = api.get(&endpoints::list_pools()).unwrap_or_default();
     for warning in pools.iter().filter_map(Pool::warning) {
         exit::note(&warning);
     }

@@ -2,8 +2,8 @@
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use hyper::Method;
-use trilith_pvc::imports::{FinishImport, Import, ImportList, PATH};
+use trilith_endpoints as endpoints;
+use trilith_pvc::imports::{FinishImport, Import};
 use trilith_pvc::names;
 use trilith_types::names::{VmName, size};
 use trilith_types::vms::Power;
@@ -59,16 +59,16 @@ pub(crate) struct End {
 pub(crate) fn run(command: &Command) -> Result<Exit> {
     match command {
         Command::Restore(options) => restore::run(options),
-        Command::List(Output { json, reach }) => {
-            reach.with(|api| print(api.get::<ImportList>(PATH)?.imports.as_slice(), *json, table))
-        }
+        Command::List(Output { json, reach }) => reach.with(|api| {
+            print(api.get(&endpoints::list_imports())?.imports.as_slice(), *json, table)
+        }),
         Command::Finish { name, end } => end.output.reach.with(|api| end.finish(api, name)),
         Command::Discard { name, yes, reach } => reach.with(|api| {
-            api.delete(&format!("{PATH}/{name}?plan=true"))?;
+            api.run(&endpoints::discard_import(&name).plan())?;
             if !yes && !confirmed(&format!("The copy of {name} will be deleted."))? {
                 return Ok(Exit::Failed);
             }
-            api.delete(&format!("{PATH}/{name}")).map(|()| Exit::Ok)
+            api.run(&endpoints::discard_import(&name)).map(|()| Exit::Ok)
         }),
     }
 }
@@ -76,8 +76,7 @@ pub(crate) fn run(command: &Command) -> Result<Exit> {
 impl End {
     fn finish(&self, api: &mut Api, name: &VmName) -> Result<Exit> {
         let power = if self.start { Power::On } else { Power::Off };
-        let vm =
-            api.change(&Method::POST, &format!("{PATH}/{name}/finish"), &FinishImport { power })?;
+        let vm = api.call(&endpoints::finish_import(&name), &FinishImport { power })?;
         await_new(api, vm, self.output.json)
     }
 }

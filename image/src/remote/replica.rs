@@ -6,11 +6,11 @@ mod text; // replicas as text
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use hyper::Method;
 use serde::Serialize;
 use trilith_cluster::replicas::api::{
     ReplicaList, ReplicaState, ReplicaView, ReplicateVm, SyncReplica,
 };
+use trilith_endpoints::{self as endpoints, Call};
 use trilith_types::names::{ClusterName, Period, VmName};
 
 use super::api::{Api, is_missing};
@@ -19,9 +19,6 @@ use super::{peer, vm};
 use crate::exit::{self, Exit};
 use crate::terminal;
 use follow::follow;
-
-/// The path of all replicas in the API.
-pub(super) const REPLICAS: &str = "/v1/replicas";
 
 /// Show, test and promote the copies of VMs in a peer cluster.
 #[derive(Debug, Subcommand)]
@@ -99,12 +96,12 @@ pub(crate) struct ReplicateOptions {
 pub(crate) fn run(command: &Command) -> Result<Exit> {
     match command {
         Command::List(output) => output.reach.with(|api| {
-            print(&*api.get::<ReplicaList>(REPLICAS)?.replicas, output.json, text::list)
+            print(&*api.get(&endpoints::list_replicas())?.replicas, output.json, text::list)
         }),
         Command::Show(one) => one.with(|_, replica| Ok(replica)),
-        Command::Sync { one, check } => {
-            one.with(|api, it| post(api, &it, "sync", &SyncReplica { check: *check }, is_sending))
-        }
+        Command::Sync { one, check } => one.with(|api, it| {
+            post(api, &endpoints::sync_replica(&it.id), &SyncReplica { check: *check }, is_sending)
+        }),
         Command::Drill(options) => takeover::drill(options),
         Command::Move(options) => takeover::to_peer(options),
         Command::Promote(options) => takeover::promote(options),
@@ -124,7 +121,8 @@ pub(super) fn replicate(
         Err(reason) => return Ok(exit::usage(&reason)),
     };
     output.reach.with(|api| {
-        let (ReplicaList { replicas }, mut all) = (api.get(REPLICAS)?, Vec::new());
+        let (ReplicaList { replicas }, mut all) =
+            (api.get(&endpoints::list_replicas())?, Vec::new());
         for name in &names {
             let old =
                 replicas.iter().find(|it| it.name == *name && it.state != ReplicaState::Standby);
@@ -134,7 +132,7 @@ pub(super) fn replicate(
                 every,
                 rate: rate.or(old.and_then(|it| it.rate)).filter(|it| *it > 0),
             };
-            all.push(api.change(&Method::PUT, &format!("{REPLICAS}/{name}"), &request)?);
+            all.push(api.call(&endpoints::replicate_vm(&name), &request)?);
         }
         let all =
             all.into_iter().map(|it| if *detach { Ok(it) } else { follow(api, it, is_sending) });
@@ -143,7 +141,7 @@ pub(super) fn replicate(
 }
 
 fn remove(api: &mut Api, name: &VmName, yes: bool) -> Result<Exit> {
-    let replica: ReplicaView = api.get(&format!("{REPLICAS}/{name}"))?;
+    let replica: ReplicaView = api.get(&endpoints::get_replica(&name))?;
     if !replica.kept.is_empty() {
         eprintln!("The copies of {name} from before its promotion will be deleted.");
     }
@@ -159,7 +157,7 @@ fn remove(api: &mut Api, name: &VmName, yes: bool) -> Result<Exit> {
             ),
         },
     )?;
-    let removing = api.change(&Method::DELETE, &format!("{REPLICAS}/{}", replica.id), &())?;
+    let removing = api.call(&endpoints::remove_replica(&replica.id), &())?;
     match follow(api, removing, |it| it.state == ReplicaState::Removing) {
         Err(error) if !is_missing(&error) => Err(error),
         _ => Ok(Exit::Ok),
@@ -173,21 +171,20 @@ impl One {
         work: impl FnOnce(&mut Api, ReplicaView) -> Result<ReplicaView>,
     ) -> Result<Exit> {
         self.output.reach.with(|api| {
-            let replica = api.get(&format!("{REPLICAS}/{}", self.name))?;
+            let replica = api.get(&endpoints::get_replica(&self.name))?;
             print(&work(api, replica)?, self.output.json, text::full)
         })
     }
 }
 
 /// Requests an action, and waits while the replica is busy with it.
-fn post(
+fn post<R: Serialize>(
     api: &mut Api,
-    replica: &ReplicaView,
-    verb: &str,
-    request: &impl Serialize,
+    action: &Call<R, ReplicaView>,
+    request: &R,
     is_busy: fn(&ReplicaView) -> bool,
 ) -> Result<ReplicaView> {
-    let begun = api.change(&Method::POST, &format!("{REPLICAS}/{}/{verb}", replica.id), request)?;
+    let begun = api.call(action, request)?;
     follow(api, begun, is_busy)
 }
 

@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::{Args, Subcommand};
-use hyper::Method;
 use ipnet::IpNet;
-use trilith_cluster::shares::{ChangeShare, Chap, CreateShare, SERVING, ShareList, ShareView};
+use trilith_cluster::shares::{ChangeShare, Chap, CreateShare, SERVING, ShareView};
 use trilith_cluster::vms::api::TrashVm;
+use trilith_endpoints as endpoints;
 use trilith_types::names::{ByteSize, Period, VmName, size};
 use trilith_types::vms::share::ShareKind;
 
@@ -23,8 +23,6 @@ use crate::progress::Progress;
 use crate::terminal::confirmed;
 use crate::words::disk_bytes;
 
-/// The path of all shares in the API.
-const SHARES: &str = "/v1/shares";
 /// The longest wait for the next state of a share.
 const PATIENCE: Duration = Duration::from_mins(5);
 
@@ -163,15 +161,15 @@ pub(crate) struct DeleteOptions {
 pub(crate) fn run(command: &Command) -> Result<Exit> {
     match command {
         Command::Create(options) => options.one.output.reach.with(|api| create(api, options)),
-        Command::List(output) => output
-            .reach
-            .with(|api| print(api.get::<ShareList>(SHARES)?.shares.as_slice(), output.json, list)),
-        Command::Show(One { name, output }) => {
-            output.reach.with(|api| print(&api.get::<ShareView>(&path(name))?, output.json, full))
-        }
-        Command::Secret(One { name, output }) => output.reach.with(|api| {
-            print(&api.get::<Chap>(&format!("{}/secret", path(name)))?, output.json, login)
+        Command::List(output) => output.reach.with(|api| {
+            print(api.get(&endpoints::list_shares())?.shares.as_slice(), output.json, list)
         }),
+        Command::Show(One { name, output }) => output
+            .reach
+            .with(|api| print(&api.get(&endpoints::get_share(name))?, output.json, full)),
+        Command::Secret(One { name, output }) => output
+            .reach
+            .with(|api| print(&api.get(&endpoints::get_share_secret(name))?, output.json, login)),
         Command::Set(options) => {
             let SetOptions { new_secret, address, router, no_router, mtu, .. } = *options;
             let router = (router.is_some() || no_router).then_some(router);
@@ -215,8 +213,8 @@ fn create(api: &mut Api, options: &CreateOptions) -> Result<Exit> {
         cpus: options.cpus,
         memory: options.memory.map(ByteSize::bytes),
     };
-    let path = format!("{SHARES}?plan={}", options.plan);
-    let mut share: ShareView = api.change(&Method::POST, &path, &request)?;
+    let call = endpoints::create_share().plan_if(options.plan);
+    let mut share: ShareView = api.call(&call, &request)?;
     if !options.plan {
         share = follow(api, share, |it| it.state == SERVING)?;
         if options.iscsi {
@@ -229,8 +227,8 @@ fn create(api: &mut Api, options: &CreateOptions) -> Result<Exit> {
 
 fn change(One { name, output }: &One, request: &ChangeShare) -> Result<Exit> {
     output.reach.with(|api| {
-        let share: ShareView = api.change(&Method::PATCH, &path(name), request)?;
-        let gateway = poll(api, &vm::path(name))?;
+        let share: ShareView = api.call(&endpoints::change_share(name), request)?;
+        let gateway = poll(api, &endpoints::get_vm(name))?;
         if let Some(reason) = vm::changed(api, gateway)? {
             bail!(reason);
         }
@@ -242,17 +240,16 @@ fn delete(api: &mut Api, options: &DeleteOptions) -> Result<Exit> {
     let DeleteOptions { name, keep, purge, yes, .. } = options;
     let keep =
         u32::try_from(keep.as_duration().as_secs()).context("the time of --keep is too long")?;
-    let share: ShareView = api.get(&path(name))?;
+    let share: ShareView = api.get(&endpoints::get_share(name))?;
     let how = if *purge { " for good" } else { "" };
     let question = format!("Delete the share {name} with {}{how}?", size(share.size));
     if !yes && !confirmed(&question)? {
         return Ok(Exit::Failed);
     }
     if *purge {
-        api.delete(&path(name))?;
+        api.run(&endpoints::delete_share(name))?;
     } else {
-        let path = format!("{}/trash", path(name));
-        api.change::<ShareView>(&Method::POST, &path, &TrashVm { keep })?;
+        api.call(&endpoints::trash_share(name), &TrashVm { keep })?;
         exit::note(&format!("`trilith vm undelete {name}` restores it from the trash"));
     }
     match follow(api, share, |_| false) {
@@ -265,7 +262,7 @@ fn delete(api: &mut Api, options: &DeleteOptions) -> Result<Exit> {
 fn follow(api: &mut Api, mut share: ShareView, fits: fn(&ShareView) -> bool) -> Result<ShareView> {
     let (progress, mut since) = (Progress::start(), Instant::now());
     while !fits(&share) {
-        let next: ShareView = poll(api, &path(&share.name))?;
+        let next: ShareView = poll(api, &endpoints::get_share(&share.name))?;
         let ShareView { name, state, problem, .. } = &next;
         if *state != share.state {
             progress.step(&format!("{name}: {state}"));
@@ -310,10 +307,6 @@ fn full(share: &ShareView) -> String {
 
 fn login(chap: &Chap) -> String {
     show::fields([("name", chap.user.clone()), ("secret", chap.secret.reveal().to_owned())])
-}
-
-fn path(name: &VmName) -> String {
-    format!("{SHARES}/{name}")
 }
 
 fn address(text: &str) -> Result<IpNet, &'static str> {

@@ -6,20 +6,16 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
 use clap::Args;
-use hyper::Method;
-use serde_json::json;
-use trilith_cluster::fencing::Availability;
 use trilith_cluster::shutdown::site::{Phase, Progress};
 use trilith_config::cluster_file::{Config, Node};
 use trilith_config::operators;
+use trilith_endpoints as endpoints;
 use trilith_types::names::VmName;
 
 use super::api::{Api, Reach};
-use super::availability::STATE;
 use super::replica::agree;
 use crate::exit::Exit;
 
-const PATH: &str = "/v1/cluster/shutdown";
 /// The time between two looks. No event reports that a node is off.
 const PERIOD: Duration = Duration::from_millis(300);
 /// The time limit of a connection that only shows whether a node is on.
@@ -53,7 +49,7 @@ pub(crate) struct Options {
 pub(super) fn run(options: &Options) -> Result<Exit> {
     options.reach.with(|api| {
         if options.cancel {
-            api.delete(PATH)?;
+            api.run(&endpoints::cancel_cluster_shutdown())?;
             eprintln!("there is no shutdown any more");
             return Ok(Exit::Ok);
         }
@@ -62,7 +58,8 @@ pub(super) fn run(options: &Options) -> Result<Exit> {
             options.yes,
             &format!("All VMs and nodes of {name} go off, until a person switches the servers on."),
         )?;
-        let progress: Progress = api.change(&Method::PUT, PATH, &json!({})).map_err(explained)?;
+        let progress: Progress =
+            api.call(&endpoints::shut_down_cluster(), &()).map_err(explained)?;
         eprintln!("the cluster shuts down; `trilith cluster shutdown --cancel` stops that");
         if !options.detach {
             follow(api, progress)?;
@@ -75,7 +72,7 @@ pub(super) fn run(options: &Options) -> Result<Exit> {
 fn follow(api: &mut Api, mut last: Progress) -> Result<()> {
     let (mut shown, mut changed) = (String::new(), Instant::now());
     loop {
-        let answer = api.get::<Availability>(STATE).map(|it| it.shutdown);
+        let answer = api.get(&endpoints::get_availability()).map(|it| it.shutdown);
         let is_silent = answer.is_err();
         match answer {
             Ok(Some(it)) if matches!(it.phase, Phase::Vms | Phase::Ups | Phase::Nodes) => last = it,

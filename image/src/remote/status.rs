@@ -27,11 +27,15 @@ use trilith_cluster::vms::api::PORT;
 use trilith_config::cluster_file::{Config, Node};
 use trilith_config::edition::Edition;
 use trilith_config::operators;
+use trilith_endpoints::{
+    self as endpoints, Declaration as _, get_availability, get_observations, list_jobs,
+    list_replicas,
+};
+use trilith_node::diagnosis::STATUS;
 use trilith_node::render::rollout::settings::PATH;
 use trilith_types::names::ClusterName;
 
 use super::api::{Api, Refusal};
-use super::availability::STATE;
 use super::login::store;
 use super::node::agent::{self, Sender};
 use super::node::credential;
@@ -82,7 +86,7 @@ pub(crate) fn run(options: &Options) -> Result<Exit> {
         options.cluster.is_given() || options.operator.is_some() || options.access.is_given();
     if let Some(login) = store::select(options.login.as_ref(), means_file)? {
         let mut api = Api::logged_in(&login)?;
-        return show(options, || api.get("/v1/overview"));
+        return show(options, || api.get(&endpoints::get_overview()));
     }
     let path = options.cluster.path();
     let cluster = match Cluster::read(path)? {
@@ -133,13 +137,15 @@ async fn ask(path: &Path, config: &Config, [tls, api]: &[TlsConnector; 2]) -> Re
     let questions =
         || config.coordinator_nodes().map(|node| Question::new(node, config, api)).collect();
     let backups = &config.settings.backups;
-    let (availability, observed) =
-        (start(questions(), STATE), start(questions(), "/v1/observations"));
+    let (availability, observed) = (
+        start(questions(), get_availability::ENDPOINT.path),
+        start(questions(), get_observations::ENDPOINT.path),
+    );
     let list = start::<JobList>(
         if backups.targets.is_empty() { Vec::new() } else { questions() },
-        "/v1/jobs",
+        list_jobs::ENDPOINT.path,
     );
-    let replicas = start::<ReplicaList>(questions(), super::replica::REPLICAS);
+    let replicas = start::<ReplicaList>(questions(), list_replicas::ENDPOINT.path);
     let (view, permits) = (Arc::new(Mutex::new(None)), Arc::new(Semaphore::new(AT_ONCE)));
     let mut asking = Vec::new();
     for node in config.nodes.values() {
@@ -241,7 +247,7 @@ impl Question {
 
     async fn status(&self) -> Result<(Sender, Answer)> {
         let mut sender = agent::open(&self.host, &self.addresses, &self.tls, CONNECT).await?;
-        let status = agent::get(&mut sender, &self.host, "/v1/status").await?;
+        let status = agent::get(&mut sender, &self.host, STATUS).await?;
         Ok((sender, read(&status)?))
     }
 

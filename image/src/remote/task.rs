@@ -2,9 +2,9 @@
 
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
-use hyper::Method;
 use trilith_cluster::vms::tasks::view::TaskView;
 use trilith_cluster::vms::tasks::{Item, TaskList, TaskState};
+use trilith_endpoints as endpoints;
 use trilith_types::names::VmName;
 
 use super::api::{Api, time};
@@ -13,9 +13,6 @@ use super::show::{self, Output, print};
 use super::vm;
 use crate::exit::Exit;
 use crate::progress::Progress;
-
-/// The path of all tasks in the API.
-const TASKS: &str = "/v1/tasks";
 
 /// Show changes of VMs and jobs of backups, wait for them or cancel them.
 #[derive(Debug, Subcommand)]
@@ -54,8 +51,9 @@ pub(crate) struct One {
 pub(crate) fn run(command: &Command) -> Result<Exit> {
     match command {
         Command::List(ListOptions { vm, limit, output }) => output.reach.with(|api| {
-            let vm = vm.as_ref().map_or_default(|vm| format!("&vm={vm}"));
-            let TaskList { tasks } = api.get(&format!("{TASKS}?limit={limit}{vm}"))?;
+            let call =
+                endpoints::list_tasks().query("limit", limit).optional_query("vm", vm.as_ref());
+            let TaskList { tasks } = api.get(&call)?;
             print(tasks.as_slice(), output.json, list)
         }),
         Command::Show(One { id, output }) => {
@@ -67,8 +65,8 @@ pub(crate) fn run(command: &Command) -> Result<Exit> {
             Ok(if view.task.state == TaskState::Done { Exit::Ok } else { Exit::Failed })
         }),
         Command::Cancel(One { id, output }) => output.reach.with(|api| {
-            let path = format!("{TASKS}/{}", find(api, id)?.task.id);
-            let view: TaskView = api.change(&Method::DELETE, &path, &())?;
+            let id = find(api, id)?.task.id;
+            let view = api.call(&endpoints::cancel_task(&id), &())?;
             // A job ends when it has cleaned up.
             let view = if view.job.is_some() { wait(api, view)? } else { view };
             print(&view, output.json, full)
@@ -78,7 +76,7 @@ pub(crate) fn run(command: &Command) -> Result<Exit> {
 
 /// Finds a task by the beginning of its ID, or of that of its job.
 fn find(api: &mut Api, id: &str) -> Result<TaskView> {
-    let TaskList { mut tasks } = api.get(TASKS)?;
+    let TaskList { mut tasks } = api.get(&endpoints::list_tasks())?;
     tasks.retain(|TaskView { task, job }| {
         task.id.as_str().starts_with(id) || job.as_ref().is_some_and(|it| it.id.starts_with(id))
     });
@@ -91,7 +89,7 @@ fn find(api: &mut Api, id: &str) -> Result<TaskView> {
 
 /// Waits for the task of a VM with this action, if one is running. Returns whether there was one; its failure is an error.
 pub(super) fn complete(api: &mut Api, vm: &str, action: &str) -> Result<bool> {
-    let TaskList { tasks } = api.get(&format!("{TASKS}?vm={vm}"))?;
+    let TaskList { tasks } = api.get(&endpoints::list_tasks().query("vm", vm))?;
     let fits = |it: &TaskView| it.task.state == TaskState::Running && it.task.action == action;
     let Some(view) = tasks.into_iter().find(fits) else { return Ok(false) };
     let items = wait(api, view)?.task.items;
@@ -105,7 +103,7 @@ pub(super) fn follow(
     waits: bool,
     json: bool,
 ) -> Result<Exit> {
-    let TaskList { tasks } = api.get(&format!("{TASKS}?vm={vm}"))?;
+    let TaskList { tasks } = api.get(&endpoints::list_tasks().query("vm", vm))?;
     let Some(view) = tasks.into_iter().find(|it| it.task.action == action) else {
         bail!("the request is accepted, but its task is not listed yet: see `trilith task list`");
     };
@@ -123,13 +121,14 @@ pub(super) fn follow(
 
 /// Waits for the end of a task, and prints the changes on the way.
 fn wait(api: &mut Api, mut view: TaskView) -> Result<TaskView> {
-    let (progress, path) = (Progress::start(), format!("{TASKS}/{}?wait=1", view.task.id));
+    let progress = Progress::start();
+    let call = endpoints::get_task(&view.task.id).query("wait", &1);
     while view.task.state == TaskState::Running {
         // A task can take hours, so an election must not end the wait.
         let next: TaskView = if view.job.is_some() {
-            poll(api, &path)?
+            poll(api, &call)?
         } else {
-            api.get(&path).or_else(|_| poll(api, &path))?
+            api.get(&call).or_else(|_| poll(api, &call))?
         };
         let shown = lines(&view);
         for new in lines(&next).iter().filter(|it| !shown.contains(it)) {

@@ -2,8 +2,8 @@
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use hyper::Method;
 use trilith_cluster::vms::templates::{Template, TemplateList};
+use trilith_endpoints as endpoints;
 use trilith_types::names::{BadValue, TemplateName, size};
 
 use super::api::time;
@@ -12,9 +12,6 @@ use super::vm::description::Description;
 use super::vm::text;
 use crate::exit::{self, Exit};
 use crate::terminal::agree;
-
-/// The path of all templates in the API.
-const TEMPLATES: &str = "/v1/templates";
 
 /// Save options for new VMs under a name.
 #[derive(Debug, Subcommand)]
@@ -62,16 +59,16 @@ pub(crate) fn run(command: &Command) -> Result<Exit> {
     match command {
         Command::Save(options) => save(options),
         Command::List(output) => output.reach.with(|api| {
-            let TemplateList { templates } = api.get(TEMPLATES)?;
+            let TemplateList { templates } = api.get(&endpoints::list_templates())?;
             print(templates.as_slice(), output.json, list)
         }),
-        Command::Show(One { name, output }) => {
-            output.reach.with(|api| print(&api.get(&path(name))?, output.json, full))
-        }
+        Command::Show(One { name, output }) => output
+            .reach
+            .with(|api| print(&api.get(&endpoints::get_template(name))?, output.json, full)),
         Command::Delete { one: One { name, output }, yes } => output.reach.with(|api| {
-            let template = api.get(&path(name))?;
+            let template = api.get(&endpoints::get_template(name))?;
             agree(*yes, &format!("{}This template will be deleted.", full(&template)))?;
-            api.delete(&path(name))?;
+            api.run(&endpoints::delete_template(name))?;
             print(&template, output.json, full)
         }),
     }
@@ -86,11 +83,11 @@ fn save(options: &SaveOptions) -> Result<Exit> {
             Err(reason) => return Ok(exit::usage(&reason)),
         };
         let options = description.resolve(api, name.as_str(), &on, keys)?;
-        let TemplateList { templates } = api.get(TEMPLATES)?;
+        let TemplateList { templates } = api.get(&endpoints::list_templates())?;
         if let Some(old) = templates.iter().find(|it| it.name == *name && it.options != options) {
             agree(*yes, &format!("{}This template will be replaced.", full(old)))?;
         }
-        print(&api.change(&Method::PUT, &path(name), &options)?, output.json, full)
+        print(&api.call(&endpoints::save_template(name), &options)?, output.json, full)
     })
 }
 
@@ -109,11 +106,6 @@ fn full(Template { name, options, created, creator, format: _ }: &Template) -> S
     show::fields(
         [("name", name.to_string())].into_iter().chain(text::spec(&options.spec)).chain(last),
     )
-}
-
-/// The path of a template in the API.
-pub(super) fn path(name: &TemplateName) -> String {
-    format!("{TEMPLATES}/{name}")
 }
 
 /// Parses the name of a template on the command line.

@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result};
 use clap::builder::{PossibleValue, TypedValueParser};
 use clap::{Args, Subcommand};
-use hyper::Method;
 use trilith_cluster::access::Role;
 use trilith_cluster::access::tokens::{CreateToken, TokenList, TokenView};
 use trilith_config::secrets::Secret;
+use trilith_endpoints as endpoints;
 use trilith_types::names::{BadValue, Period, TokenName};
 
 use super::api::{Api, Reach, time};
@@ -20,9 +20,6 @@ use crate::cluster::{config, gitignore};
 use crate::exit::Exit;
 use crate::output;
 use crate::words::Words;
-
-/// The path of all tokens in the API.
-const TOKENS: &str = "/v1/tokens";
 
 /// Create, list and revoke tokens, with which programs and people use the API.
 #[derive(Debug, Subcommand)]
@@ -95,7 +92,7 @@ pub(crate) fn run(command: &Command) -> Result<Exit> {
     match command {
         Command::Create(options) => options.reach.with(|api| create(api, options)),
         Command::List(options) => options.reach.with(|api| {
-            let TokenList { tokens } = api.get(TOKENS)?;
+            let TokenList { tokens } = api.get(&endpoints::list_tokens())?;
             show::print(tokens.as_slice(), options.json, list)
         }),
         Command::Revoke(options) => options.reach.with(|api| revoke(api, options)),
@@ -109,13 +106,13 @@ fn create(api: &mut Api, options: &CreateOptions) -> Result<Exit> {
     }
     let lifetime = life.as_duration().as_secs();
     let request = CreateToken { name: name.clone(), role: *role, lifetime };
-    let mut created: TokenView = api.change(&Method::POST, TOKENS, &request)?;
+    let mut created: TokenView = api.call(&endpoints::create_token(), &request)?;
     let about = format!("token {name} with the role {role}, valid until {}", end(&created));
     if let Some(output) = output {
         let token = created.token.take().context("the answer contains no token")?;
         if let Err(error) = write(api, output, &token) {
             // Without the file, the token is of no use.
-            api.delete(&path(name))?;
+            api.run(&endpoints::revoke_token(name))?;
             return Err(error);
         }
         eprintln!("wrote {}: {about}", output.display());
@@ -141,11 +138,11 @@ fn write(api: &Api, output: &Path, token: &Secret) -> Result<()> {
 
 fn revoke(api: &mut Api, options: &RevokeOptions) -> Result<Exit> {
     let RevokeOptions { name, json: is_json, ending, reach: _ } = options;
-    let TokenList { tokens } = api.get(TOKENS)?;
+    let TokenList { tokens } = api.get(&endpoints::list_tokens())?;
     let token = tokens.iter().find(|token| token.name == *name);
     let token = token
         .with_context(|| format!("there is no token {name}; `trilith token list` shows all"))?;
-    ending.send_empty(api, (Method::DELETE, &path(name)), None)?;
+    ending.send_empty(api, endpoints::revoke_token(name), None)?;
     if *is_json {
         config::print(&json(token)?)?;
     }
@@ -179,11 +176,6 @@ fn end(token: &TokenView) -> String {
 /// The remark on rights that come from a person of the identity provider.
 pub(super) fn lease(lapses: Option<u64>) -> String {
     lapses.map_or_default(|end| format!(" ({} without a new sign-in of its sponsor)", time(end)))
-}
-
-/// The path of a token in the API.
-fn path(name: &TokenName) -> String {
-    format!("{TOKENS}/{name}")
 }
 
 /// Parses the name of a token on the command line.

@@ -2,12 +2,13 @@
 
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
-use hyper::Method;
 use trilith_cluster::access::Role;
+use trilith_cluster::access::endings::DependentList;
 use trilith_cluster::access::people::api::{
     ChangeUser, InviteUser, ResetUser, SignInList, SignInView, UserList, UserState, UserView,
 };
-use trilith_types::names::{BadValue, Period, PersonName, hex};
+use trilith_endpoints::{self as endpoints, Call};
+use trilith_types::names::{BadValue, Period, PersonName};
 
 use super::api::{Api, Reach, time};
 use super::ending::Ending;
@@ -15,9 +16,6 @@ use super::show;
 use super::token::{json, lease, period, role};
 use crate::cluster::config;
 use crate::exit::Exit;
-
-const USERS: &str = "/v1/users";
-const SIGN_INS: &str = "/v1/sign-ins";
 
 /// Invite and manage people, who sign in with a password and a code.
 ///
@@ -115,33 +113,32 @@ pub(crate) fn run(command: &Command) -> Result<Exit> {
         Command::Invite { link: Link { name, life, common }, role } => common.print(|api| {
             let lifetime = life.as_duration().as_secs();
             let request = InviteUser { name: name.clone(), role: *role, lifetime };
-            invitation(&api.change(&Method::POST, USERS, &request)?, common.json)
+            invitation(&api.call(&endpoints::invite_user(), &request)?, common.json)
         }),
         Command::Reset { link: Link { name, life, common }, ending } => common.print(|api| {
             let request = ResetUser { lifetime: life.as_duration().as_secs() };
-            let path = format!("{USERS}/{name}/reset");
-            let user = ending.send(api, (Method::POST, &path), &request, None)?;
+            let user = ending.send(api, endpoints::reset_user(name), &request, None)?;
             invitation(&user.context("the answer is empty")?, common.json)
         }),
         Command::List { sign_ins: false, common } => common.print(|api| {
-            let UserList { users } = api.get(USERS)?;
+            let UserList { users } = api.get(&endpoints::list_users())?;
             if common.json { json(&users) } else { Ok(list(&users)) }
         }),
         Command::List { sign_ins: true, common } => common.print(|api| {
-            let SignInList { sign_ins } = api.get(SIGN_INS)?;
+            let SignInList { sign_ins } = api.get(&endpoints::list_sign_ins())?;
             if common.json { json(&sign_ins) } else { Ok(list_sign_ins(&sign_ins)) }
         }),
         Command::Set { name, role, ending, common } => common.print(|api| {
-            let (path, request) = (format!("{USERS}/{name}"), ChangeUser { role: *role });
-            let user = ending.send(api, (Method::PATCH, &path), &request, None)?;
+            let request = ChangeUser { role: *role };
+            let user = ending.send(api, endpoints::change_user(name), &request, None)?;
             let user: UserView = user.context("the answer is empty")?;
             if common.json { json(&user) } else { Ok(list(&[user])) }
         }),
         Command::Delete { name, ending, reach } => {
             let warning = format!("The account of {name} is deleted.");
-            delete(reach, ending, &format!("{USERS}/{name}"), Some(&warning))
+            delete(reach, ending, endpoints::delete_user(name), Some(&warning))
         }
-        Command::SignOut { name, ending, reach } => delete(reach, ending, &sign_ins_of(name), None),
+        Command::SignOut { name, ending, reach } => delete(reach, ending, end_sign_ins(name), None),
     }
 }
 
@@ -154,22 +151,19 @@ impl Common {
     }
 }
 
-fn delete(reach: &Reach, ending: &Ending, path: &str, warning: Option<&str>) -> Result<Exit> {
-    reach.with(|api| ending.send_empty(api, (Method::DELETE, path), warning).map(|()| Exit::Ok))
+fn delete(
+    reach: &Reach,
+    ending: &Ending,
+    call: Call<(), DependentList>,
+    warning: Option<&str>,
+) -> Result<Exit> {
+    reach.with(|api| ending.send_empty(api, call, warning).map(|()| Exit::Ok))
 }
 
-/// The path of the sign-ins with a name, in which an identity provider can put any character.
-fn sign_ins_of(name: &str) -> String {
-    let mut path = format!("{SIGN_INS}/{}", if name.contains(':') { "" } else { "user:" });
-    for byte in name.bytes() {
-        if byte.is_ascii_alphanumeric() || b":@._-~".contains(&byte) {
-            path.push(char::from(byte));
-        } else {
-            path.push('%');
-            path.push_str(&hex(&[byte]));
-        }
-    }
-    path
+/// Ends the sign-ins with a name, in which an identity provider can put any character.
+fn end_sign_ins(name: &str) -> Call<(), DependentList> {
+    let kind = if name.contains(':') { "" } else { "user:" };
+    endpoints::end_sign_ins(&format!("{kind}{name}"))
 }
 
 fn invitation(user: &UserView, is_json: bool) -> Result<String> {
@@ -217,7 +211,9 @@ mod tests {
 
     #[test]
     fn any_name_of_a_sign_in_fits_into_a_path() {
-        assert_eq!(sign_ins_of("alice"), "/v1/sign-ins/user:alice");
-        assert_eq!(sign_ins_of("oidc:a b/ä"), "/v1/sign-ins/oidc:a%20b%2f%c3%a4");
+        let last_segment =
+            |name| end_sign_ins(name).target().url.rsplit('/').next().unwrap().to_owned();
+        assert_eq!(last_segment("alice"), "user:alice");
+        assert_eq!(last_segment("oidc:a b/ä"), "oidc:a%20b%2F%C3%A4");
     }
 }

@@ -29,22 +29,18 @@ use std::collections::BTreeMap;
 
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
-use hyper::Method;
-use serde_json::{Value, json};
+use serde::Serialize;
 use trilith_cluster::usage::Usage;
-use trilith_cluster::vms::api::{ChangeVm, NodeList, RestartVm, VmList, VmView};
+use trilith_cluster::vms::api::{ChangeVm, NodeList, RestartVm, VmPage, VmView};
+use trilith_endpoints::{self as endpoints, Call};
 use trilith_types::names::{LabelKey, LabelValue, VmName};
 use trilith_types::vms::Power;
-use url::form_urlencoded;
 
 use super::api::{Api, Reach};
 use super::show::Output;
 use crate::cluster::config;
 use crate::exit::{self, Exit};
 use follow::{Goal, Outcome, follow};
-
-/// The path of all VMs in the API.
-const VMS: &str = "/v1/vms";
 
 /// Create, show and control VMs.
 #[derive(Debug, Subcommand)]
@@ -182,10 +178,10 @@ pub(crate) fn run(command: &Command) -> Result<Exit> {
         Command::Restart(options) => {
             options.several.carry_out(|api, vms| options.restart(api, vms))
         }
-        Command::Reset(several) => several.control("reset"),
-        Command::Suspend(several) => several.control("suspend"),
+        Command::Reset(several) => several.control(endpoints::reset_vm),
+        Command::Suspend(several) => several.control(endpoints::suspend_vm),
         Command::Enroll(options) => enroll::run(options),
-        Command::Resume(several) => several.control("resume"),
+        Command::Resume(several) => several.control(endpoints::resume_vm),
         Command::Balance(options) => moves::balance(options),
         Command::Screen(options) => screen::show(options),
         Command::Type(vm) => screen::paste(vm),
@@ -217,15 +213,15 @@ fn list(options: &ListOptions) -> Result<Exit> {
         Ok(api) => api,
         Err(exit) => return Ok(exit),
     };
-    let mut query = form_urlencoded::Serializer::for_suffix(format!("{VMS}?"), VMS.len() + 1);
+    let mut call = endpoints::list_vms();
     for (key, value) in &options.label {
-        query.append_pair("label", &format!("{key}={value}"));
+        call = call.query("label", &format!("{key}={value}"));
     }
-    let VmList { vms } = api.get(&query.finish())?;
+    let VmPage { vms, .. } = api.get(&call)?;
     if options.json {
         return print(&vms, true);
     }
-    let NodeList { nodes } = api.get("/v1/nodes")?;
+    let NodeList { nodes } = api.get(&endpoints::list_nodes())?;
     config::print(&(text::list(&vms, &super::pool::usage(&mut api)) + &text::drained(&nodes)))?;
     Ok(Exit::Ok)
 }
@@ -239,7 +235,7 @@ fn show(options: &ShowOptions) -> Result<Exit> {
         Ok(api) => api,
         Err(exit) => return Ok(exit),
     };
-    let vm: VmView = api.get(&path(&name))?;
+    let vm: VmView = api.get(&endpoints::get_vm(&name))?;
     config::print(&if options.json {
         serde_json::to_string_pretty(&vm)? + "\n"
     } else {
@@ -264,7 +260,7 @@ impl StopOptions {
             }
             return self.several.start(api, vms);
         }
-        let vms = post(api, &vms, "restart", &json!(RestartVm { timeout: self.timeout }))?;
+        let vms = post(api, &vms, endpoints::restart_vm, &RestartVm { timeout: self.timeout })?;
         self.several.finish(api, vms, Goal::Running)
     }
 }
@@ -280,7 +276,7 @@ impl Several {
             Ok(api) => api,
             Err(exit) => return Ok(exit),
         };
-        let VmList { vms } = api.get(VMS)?;
+        let VmPage { vms, .. } = api.get(&endpoints::list_vms())?;
         let mut all: BTreeMap<VmName, VmView> =
             vms.into_iter().map(|vm| (vm.name.clone(), vm)).collect();
         let (mut found, mut missing) = (Vec::new(), Vec::new());
@@ -303,9 +299,9 @@ impl Several {
     }
 
     /// Requests an action without options, and waits until it is done.
-    fn control(&self, verb: &str) -> Result<Exit> {
+    fn control(&self, action: Action<()>) -> Result<Exit> {
         self.carry_out(|api, vms| {
-            post(api, &vms, verb, &json!({})).and_then(|vms| self.finish(api, vms, Goal::Changed))
+            post(api, &vms, action, &()).and_then(|vms| self.finish(api, vms, Goal::Changed))
         })
     }
 
@@ -328,13 +324,13 @@ pub(super) fn changed(api: &mut Api, vm: VmView) -> Result<Option<String>> {
 
 /// Waits until a VM runs that another command has started.
 pub(super) fn started(api: &mut Api, name: &VmName) -> Result<()> {
-    let vm = api.get(&path(name))?;
+    let vm = api.get(&endpoints::get_vm(name))?;
     follow(api, vec![vm], Goal::Running)?.failed.pop().map_or(Ok(()), |reason| bail!(reason))
 }
 
 /// Switches on the VM with this name or ID, and waits until it runs.
 pub(super) fn switch_on(api: &mut Api, name: &str) -> Result<()> {
-    let VmList { mut vms } = api.get(VMS)?;
+    let VmPage { mut vms, .. } = api.get(&endpoints::list_vms())?;
     vms.retain(|vm| vm.name.as_str() == name || vm.id.as_str() == name);
     if vms.is_empty() {
         bail!(
@@ -345,10 +341,17 @@ pub(super) fn switch_on(api: &mut Api, name: &str) -> Result<()> {
     follow(api, vms, Goal::Running)?.failed.pop().map_or(Ok(()), |reason| bail!(reason))
 }
 
+/// An endpoint for an action on one VM.
+type Action<R> = fn(&VmName) -> Call<R, VmView>;
+
 /// Requests an action for each VM, and returns them with their new states.
-fn post(api: &mut Api, vms: &[VmView], verb: &str, body: &Value) -> Result<Vec<VmView>> {
-    let post = |vm: &VmView| api.change(&Method::POST, &format!("{}/{verb}", path(&vm.name)), body);
-    vms.iter().map(post).collect()
+fn post<R: Serialize>(
+    api: &mut Api,
+    vms: &[VmView],
+    action: Action<R>,
+    request: &R,
+) -> Result<Vec<VmView>> {
+    vms.iter().map(|vm| api.call(&action(&vm.name), request)).collect()
 }
 
 /// Changes the power of VMs, and returns them with their new states.
@@ -359,7 +362,7 @@ fn change(
     timeout: Option<u64>,
 ) -> Result<Vec<VmView>> {
     let change = ChangeVm { power: Some(power), timeout, ..ChangeVm::default() };
-    vms.into_iter().map(|vm| api.change(&Method::PATCH, &path(&vm.name), &change)).collect()
+    vms.into_iter().map(|vm| api.call(&endpoints::change_vm(&vm.name), &change)).collect()
 }
 
 /// Prints the VMs at the end of a command, and the reasons of those that have failed.
@@ -374,11 +377,6 @@ fn end(mut vms: Vec<VmView>, failed: &[String], json: bool) -> Result<Exit> {
 
 fn print(vms: &[VmView], json: bool) -> Result<Exit> {
     super::show::print(vms, json, |vms| text::list(vms, &Usage::default()))
-}
-
-/// The path of a VM in the API.
-pub(super) fn path(name: &VmName) -> String {
-    format!("{VMS}/{name}")
 }
 
 /// Parses the name of a single VM.
@@ -403,6 +401,7 @@ pub(super) fn await_new(api: &mut Api, vm: VmView, json: bool) -> Result<Exit> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
     use trilith_cluster::vms::api::ViewState;
 
     use super::*;

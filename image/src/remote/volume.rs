@@ -5,10 +5,10 @@ mod delete; // deleted volumes
 
 use anyhow::{Context as _, Result, bail};
 use clap::{Args, Subcommand};
-use hyper::Method;
 use trilith_cluster::usage::{ConsumerKind, Usage};
 use trilith_cluster::vms::api::{ViewState, VmView};
 use trilith_cluster::vms::volume::{ResizeVolume, VolumeList, VolumeView};
+use trilith_endpoints::{self as endpoints, Call};
 use trilith_types::names::{BadValue, ByteSize, VmName, VolumeName, size};
 
 use super::api::{Api, time};
@@ -20,9 +20,6 @@ use super::vm::text::joined;
 use crate::exit::Exit;
 use crate::terminal::agree;
 use crate::words::disk_bytes;
-
-/// The path of all volumes in the API.
-const VOLUMES: &str = "/v1/volumes";
 
 /// Create disks that outlive VMs, and attach them to VMs.
 #[derive(Debug, Subcommand)]
@@ -107,24 +104,30 @@ pub(crate) fn run(command: &Command) -> Result<Exit> {
         Command::Clone(options) => create::clone(options),
         Command::Import(options) => create::import(options),
         Command::List(output) => output.reach.with(|api| {
-            let VolumeList { volumes } = api.get(VOLUMES)?;
+            let VolumeList { volumes } = api.get(&endpoints::list_volumes())?;
             let usage = if output.json { Usage::default() } else { pool::usage(api) };
             print(volumes.as_slice(), output.json, |volumes| list(volumes, &usage))
         }),
         Command::Show(one) => one.show_after(|_| Ok(())),
         Command::Attach(AttachOptions { one, vm }) => {
-            one.show_after(|api| one.plug(api, &Method::PUT, vm))
+            one.show_after(|api| plug(api, &endpoints::attach_volume(vm, &one.name)))
         }
         Command::Detach(DetachOptions { one, yes }) => one.show_after(|api| one.detach(api, *yes)),
         Command::Resize(ResizeOptions { one, size }) => {
             one.show_after(|api| one.resize(api, *size))
         }
         Command::Export(ExportOptions { name, target }) => {
-            export::copy(&format!("{}/content", path(name)), target)
+            export::copy(endpoints::export_volume(name), target)
         }
         Command::Delete(options) => delete::run(options),
         Command::Undelete(one) => one.show_after(|api| delete::restore(api, &one.name)),
     }
+}
+
+/// Attaches or detaches a volume, and waits until that is done.
+fn plug(api: &mut Api, call: &Call<(), VmView>) -> Result<()> {
+    let vm = api.call(call, &())?;
+    wait(api, vm)
 }
 
 impl One {
@@ -132,33 +135,27 @@ impl One {
     fn show_after(&self, work: impl FnOnce(&mut Api) -> Result<()>) -> Result<Exit> {
         self.output.reach.with(|api| {
             work(api)?;
-            print(&api.get(&path(&self.name))?, self.output.json, full)
+            print(&api.get(&endpoints::get_volume(&self.name))?, self.output.json, full)
         })
     }
 
-    /// Attaches or detaches the volume, and waits until that is done.
-    fn plug(&self, api: &mut Api, method: &Method, vm: &VmName) -> Result<()> {
-        let vm = api.change(method, &format!("{}/volumes/{}", vm::path(vm), self.name), &())?;
-        wait(api, vm)
-    }
-
     fn detach(&self, api: &mut Api, yes: bool) -> Result<()> {
-        let VolumeView { name, vm, .. } = api.get(&path(&self.name))?;
+        let VolumeView { name, vm, .. } = api.get(&endpoints::get_volume(&self.name))?;
         let vm = vm.with_context(|| format!("no VM has the volume {name}"))?;
-        if api.get::<VmView>(&vm::path(&vm))?.state != ViewState::Off {
+        if api.get(&endpoints::get_vm(&vm))?.state != ViewState::Off {
             agree(
                 yes,
                 &format!("{vm} runs. Unless its OS has unmounted {name}, data will be lost."),
             )?;
         }
-        self.plug(api, &Method::DELETE, &vm)
+        plug(api, &endpoints::detach_volume(&vm, &self.name))
     }
 
     fn resize(&self, api: &mut Api, size: ByteSize) -> Result<()> {
         let request = ResizeVolume { size: size.bytes() };
-        let VolumeView { vm, .. } = api.change(&Method::PATCH, &path(&self.name), &request)?;
+        let VolumeView { vm, .. } = api.call(&endpoints::resize_volume(&self.name), &request)?;
         let Some(vm) = vm else { return Ok(()) };
-        let vm = api.get(&vm::path(&vm))?;
+        let vm = api.get(&endpoints::get_vm(&vm))?;
         wait(api, vm)
     }
 }
@@ -200,11 +197,6 @@ fn full(volume: &VolumeView) -> String {
 fn state(volume: &VolumeView) -> String {
     let until = volume.kept_until.map(|until| format!(" until {}", time(until)));
     format!("{}{}", volume.state, until.unwrap_or_default())
-}
-
-/// The path of a volume in the API.
-fn path(name: &VolumeName) -> String {
-    format!("{VOLUMES}/{name}")
 }
 
 /// Parses the name of a volume on the command line.

@@ -20,6 +20,7 @@ use tempfile::NamedTempFile;
 use tokio::io::copy_bidirectional;
 use tokio::net::TcpListener;
 use tokio::process::Command;
+use trilith_endpoints as endpoints;
 
 use self::guard::{Decision, Guard};
 use super::api::Reach;
@@ -48,7 +49,7 @@ pub(crate) struct Options {
 pub(crate) fn run(options: &Options) -> Result<Exit> {
     options.reach.with(|api| {
         // A refused certificate is reported here, and not in the browser.
-        api.get::<Value>("/v1")?;
+        api.get(&endpoints::about().answered_by::<Value>())?;
         api.block_on(serve(options, Proxy::new(api)))
     })
 }

@@ -21,9 +21,6 @@ mod owner; // the VM, volume, image or replica in the name of a volume
 #[cfg(test)]
 mod tests;
 
-/// The path of the [`Usage`] in the API.
-pub const PATH: &str = "/v1/usage";
-
 /// The number of volumes that are measured in one round.
 const AT_ONCE: usize = 300;
 

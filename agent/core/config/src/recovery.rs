@@ -16,8 +16,6 @@ mod code; // the recovery code, and its form on paper
 
 pub use code::{BadCode, Code};
 
-/// The path of the kit in the API.
-pub const PATH: &str = "/v1/recovery-kit";
 /// The beginning of the comment in a bundle.
 const MARK: &str = "# recovery kit: ";
 /// The number of nodes that have the kit, if the cluster has fewer coordinators.

@@ -27,11 +27,11 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 use trilith_config::secrets::redact::Redactor;
 use trilith_lifecycle::release::description::{self, Description};
-use trilith_node::diagnosis::PARTS;
 use trilith_node::diagnosis::disks::Disk;
 use trilith_node::diagnosis::hardware::raid;
 use trilith_node::diagnosis::journal::{FIELDS, Line, MOST};
 use trilith_node::diagnosis::net::Net;
+use trilith_node::diagnosis::{DISKS, LOGS, NET, PARTS, STATUS};
 use trilith_node::network::{Desired, Network};
 use trilith_types::status::NodeStatus;
 
@@ -100,11 +100,11 @@ pub(crate) fn routes(
     redactor: watch::Receiver<Arc<Redactor>>,
 ) -> Router {
     Router::new()
-        .route("/v1/status", get(give_status))
+        .route(STATUS, get(give_status))
         .route("/v1/status/news", get(give_news))
-        .route("/v1/logs", get(give_logs))
-        .route("/v1/net", get(give_net))
-        .route("/v1/disks", get(give_disks))
+        .route(LOGS, get(give_logs))
+        .route(NET, get(give_net))
+        .route(DISKS, get(give_disks))
         .route(raid::PATH, get(give_raid))
         .route(description::PATH, get(give_description))
         .route(PARTS, get(|| async { Json(support::names()) }))

@@ -9,8 +9,9 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use clap::Args;
 use futures_util::future::join_all;
 use reqwest::{Client, StatusCode};
-use trilith_config::recovery::{Code, PATH, holders};
+use trilith_config::recovery::{Code, holders};
 use trilith_config::{cluster_file, operators};
+use trilith_endpoints::{Declaration as _, get_recovery_kit};
 use trilith_repository::{Bucket, Folder, S3, Store, kits};
 use trilith_types::backups::REGION;
 
@@ -127,7 +128,8 @@ fn host(node: &str) -> String {
 }
 
 async fn ask(client: &Client, host: String, code: &Code) -> Result<Content> {
-    let mut answer = client.get(format!("https://{host}{PATH}")).send().await?;
+    let path = get_recovery_kit::ENDPOINT.path;
+    let mut answer = client.get(format!("https://{host}{path}")).send().await?;
     let status = answer.status();
     ensure!(
         ![StatusCode::NOT_FOUND, StatusCode::UNAUTHORIZED].contains(&status),

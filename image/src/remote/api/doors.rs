@@ -177,6 +177,6 @@ mod tests {
         {
             assert_eq!(at(location), Some(2), "{location}");
         }
-        assert_eq!((at("https://n3.example.net/"), at("/v1/vms"), at("")), (None, None, None));
+        assert_eq!((at("https://n3.example.net/"), at("/vms"), at("")), (None, None, None));
     }
 }

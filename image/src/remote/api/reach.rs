@@ -10,6 +10,7 @@ use tokio_rustls::TlsConnector;
 use trilith_cluster::vms::api::{NodeList, NodeView};
 use trilith_config::cluster_file::Config;
 use trilith_config::secrets::Secret;
+use trilith_endpoints as endpoints;
 use trilith_types::names::{ClusterName, NodeName};
 
 use super::{Api, Door, doors, has_code};
@@ -121,7 +122,7 @@ impl Api {
         if let Some(Cluster { config, file, .. }) = &self.cluster {
             return Ok(nodes::find(config, file, given).map(|it| it.name.clone()));
         }
-        let NodeList { nodes } = self.get("/v1/nodes")?;
+        let NodeList { nodes } = self.get(&endpoints::list_nodes())?;
         let is_meant = |it: &NodeView| {
             given.parse::<u16>() == Ok(u16::from(it.id))
                 || given.eq_ignore_ascii_case(it.name.as_str())

@@ -3,6 +3,7 @@
 use anyhow::Result;
 use trilith_cluster::networks::api::NetworkList;
 use trilith_config::cluster_file::dns::Publish;
+use trilith_endpoints as endpoints;
 
 use super::Change;
 use crate::remote::api::Api;
@@ -17,7 +18,7 @@ impl Change<'_> {
         refusal(publish, || {
             let mut present = self.cluster.clone();
             present.config.clone_from(before);
-            Api::new(present, self.operator.clone())?.get("/v1/networks")
+            Api::new(present, self.operator.clone())?.get(&endpoints::list_networks())
         })
     }
 }

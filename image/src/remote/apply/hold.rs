@@ -3,16 +3,15 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::Result;
-use hyper::Method;
 use trilith_cluster::apply::Difference;
-use trilith_cluster::fencing::{Availability, Hold, NewHold};
+use trilith_cluster::fencing::{Hold, NewHold};
 use trilith_config::cluster_file::Config;
+use trilith_endpoints as endpoints;
 use trilith_types::names::NodeId;
 
 use super::{Change, DECIDED};
 use crate::exit;
 use crate::remote::api::Api;
-use crate::remote::availability::{HOLD, STATE};
 
 /// The length of the hold, which ends by itself if this command is interrupted.
 const SECONDS: u64 = 2 * DECIDED.as_secs();
@@ -56,19 +55,19 @@ impl Change<'_> {
 
 /// Returns the hold, unless there was one before. That is only made longer, if necessary.
 fn begin(api: &mut Api) -> Result<Option<Hold>> {
-    let before = api.get::<Availability>(STATE)?.hold;
+    let before = api.get(&endpoints::get_availability())?.hold;
     let needed = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs() + SECONDS;
     if before.as_ref().is_some_and(|it| it.until >= needed) {
         return Ok(None);
     }
-    let own: Hold = api.change(&Method::PUT, HOLD, &NewHold { seconds: SECONDS })?;
+    let own: Hold = api.call(&endpoints::hold(), &NewHold { seconds: SECONDS })?;
     Ok(before.is_none().then_some(own))
 }
 
 /// Ends the hold, unless somebody has set another one.
 fn end(api: &mut Api, own: &Hold) -> Result<()> {
-    if api.get::<Availability>(STATE)?.hold.as_ref() == Some(own) {
-        api.delete(HOLD)
+    if api.get(&endpoints::get_availability())?.hold.as_ref() == Some(own) {
+        api.run(&endpoints::end_hold())
     } else {
         Ok(())
     }

@@ -10,6 +10,7 @@ use trilith_config::cluster_file::Config;
 use trilith_config::secrets::Secret;
 use trilith_lifecycle::install::REFUSED;
 use trilith_lifecycle::install::progress::{FAILED, is_complete};
+use trilith_node::diagnosis::STATUS;
 use trilith_protocol::discover::{BUNDLE, Found, HOST, leftovers, table};
 use trilith_types::names::NodeId;
 use trilith_types::status::NodeStatus;
@@ -179,7 +180,7 @@ fn install(found: &Found, bundle: &Secret, operator: &Secret, say: &dyn Fn(&str)
     let (begin, mut shown, mut failures) = (Instant::now(), String::new(), 0);
     loop {
         let asked = Instant::now();
-        let Some(answer) = first.take().or_else(|| agent.get("/v1/status").ok()) else {
+        let Some(answer) = first.take().or_else(|| agent.get(STATUS).ok()) else {
             lost(&shown)?;
             say("restarts");
             return Ok(());

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use trilith_cluster::apply::Difference;
 use trilith_cluster::keepers::Keepers;
+use trilith_endpoints as endpoints;
 use trilith_types::names::NodeId;
 
 use super::{Change, PERIOD};
@@ -29,7 +30,7 @@ impl Change<'_> {
         let mut api = Api::new(self.cluster.clone(), self.operator.clone())?;
         let (name, begin, mut shown) = (self.name(id), Instant::now(), String::new());
         loop {
-            let Ok(state) = api.get("/v1/availability") else {
+            let Ok(state) = api.get(&endpoints::get_availability()) else {
                 // The change may be the repair of the cluster.
                 progress
                     .step(&format!("{name}: the keepers are not checked, because no API answers"));

@@ -4,8 +4,9 @@
 //! bundles, when all nodes trust the next one.
 
 use anyhow::{Context as _, Result, ensure};
-use hyper::{Method, StatusCode};
+use hyper::StatusCode;
 use trilith_cluster::access::endings::{ALL_OPERATORS, Dependent, DependentList};
+use trilith_endpoints::{self as endpoints, Call};
 
 use super::{Change, Options, until};
 use crate::cluster::{Cluster, Unlocked};
@@ -62,25 +63,25 @@ pub(super) fn end(
 /// Lists what has come from the certificates, asks, and ends it. Before their own end, they could create more.
 fn end_dependents(cluster: &Cluster, unlocked: &Unlocked<'_>, yes: bool) -> Result<()> {
     let mut api = Api::new(cluster.clone(), unlocked.admin()?)?;
-    let path = format!("/v1/sign-ins/{ALL_OPERATORS}");
+    let end = endpoints::end_sign_ins(ALL_OPERATORS);
     // The API restarts with the new authority.
-    let dependents = until(&Progress::start(), "the API answers", || plan(&mut api, &path))?;
+    let dependents = until(&Progress::start(), "the API answers", || plan(&mut api, &end))?;
     if dependents.is_empty() {
         return Ok(());
     }
     eprint!("These have their rights from {LOST}:\n{}", ending::list(&dependents));
     let question = "The lost computer may have created or stored any of them, so they end.";
     ensure!(yes || confirmed(question)?, "you have not confirmed their end");
-    api.change_or_empty::<()>(&Method::DELETE, &path, &())?;
+    api.run(&end)?;
     exit::note("they have ended: invite the people again, and create new tokens");
     Ok(())
 }
 
-fn plan(api: &mut Api, path: &str) -> Result<Vec<Dependent>> {
+fn plan(api: &mut Api, end: &Call<(), DependentList>) -> Result<Vec<Dependent>> {
     let is_missing = |error: &anyhow::Error| {
         error.downcast_ref::<Refusal>().is_some_and(|it| it.code == StatusCode::NOT_FOUND)
     };
-    match api.change::<DependentList>(&Method::DELETE, &format!("{path}?plan=true"), &()) {
+    match api.call(&end.clone().plan(), &()) {
         Err(error) if is_missing(&error) => Ok(Vec::new()),
         answer => answer.map(|list| list.dependents),
     }

@@ -6,10 +6,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
-use hyper::Method;
-use trilith_cluster::vms::api::{ViewState, VmList, VmView};
+use trilith_cluster::vms::api::{ViewState, VmPage, VmView};
 use trilith_cluster::vms::seed::change::{ChangeSeed, LostKeys};
 use trilith_cluster::vms::templates::{Template, TemplateList, TemplateOptions};
+use trilith_endpoints as endpoints;
 use trilith_types::names::{SshKey, VmName};
 
 use super::until;
@@ -32,9 +32,10 @@ pub(super) fn replace(cluster: &Cluster, unlocked: &Unlocked<'_>, yes: bool) -> 
     }
     let keys = read(&file)?;
     let mut api = Api::new(cluster.clone(), unlocked.admin()?)?;
-    let VmList { vms } = until(&Progress::start(), "the API answers", || api.get("/v1/vms"))?;
+    let VmPage { vms, .. } =
+        until(&Progress::start(), "the API answers", || api.get(&endpoints::list_vms()))?;
     let vms = affected(&mut api, vms, &keys).with_context(|| remedy(&file))?;
-    let TemplateList { mut templates } = api.get("/v1/templates")?;
+    let TemplateList { mut templates } = api.get(&endpoints::list_templates())?;
     templates.retain(|it| keys.replace(&it.options.ssh_keys).is_some());
     let mut names: Vec<String> = vms.iter().map(ToString::to_string).collect();
     names.extend(templates.iter().map(|it| format!("the template {}", it.name)));
@@ -50,7 +51,7 @@ pub(super) fn replace(cluster: &Cluster, unlocked: &Unlocked<'_>, yes: bool) -> 
     for Template { name, options, .. } in templates {
         let Some(ssh_keys) = keys.replace(&options.ssh_keys) else { continue };
         let options = TemplateOptions { ssh_keys, ..options };
-        api.change::<Template>(&Method::PUT, &format!("/v1/templates/{name}"), &options)?;
+        api.call(&endpoints::save_template(&name), &options)?;
     }
     in_vms(&mut api, &vms, &keys).with_context(|| remedy(&file))
 }
@@ -65,7 +66,7 @@ pub(crate) fn file(api: &Api) -> Option<PathBuf> {
 pub(crate) fn replace_in_restored(api: &mut Api, name: &str) -> Result<()> {
     let Some(file) = file(api) else { return Ok(()) };
     let keys = read(&file)?;
-    let VmList { mut vms } = api.get("/v1/vms")?;
+    let VmPage { mut vms, .. } = api.get(&endpoints::list_vms())?;
     vms.retain(|vm| vm.name.as_str() == name || vm.id.as_str() == name);
     if vms.is_empty() {
         exit::note(REMINDER);
@@ -131,8 +132,7 @@ fn affected(api: &mut Api, mut vms: Vec<VmView>, keys: &LostKeys) -> Result<Vec<
             unread.push(vm.name.to_string());
             continue;
         }
-        let path = format!("/v1/vms/{}/seed?plan=true", vm.name);
-        let plan = api.change_or_empty::<VmView>(&Method::PATCH, &path, &request(keys));
+        let plan = api.call_or_empty(&endpoints::change_seed(&vm.name).plan(), &request(keys));
         if !matches!(plan, Ok(None)) {
             require_successor(keys)?;
         }
@@ -151,7 +151,7 @@ fn affected(api: &mut Api, mut vms: Vec<VmView>, keys: &LostKeys) -> Result<Vec<
 
 fn in_vms(api: &mut Api, names: &[VmName], keys: &LostKeys) -> Result<()> {
     for name in names {
-        api.change::<VmView>(&Method::PATCH, &format!("/v1/vms/{name}/seed"), &request(keys))
+        api.call(&endpoints::change_seed(&name), &request(keys))
             .with_context(|| format!("cannot replace the keys of {name}"))?;
         exit::note(&format!(
             "restart {name}: cloud-init replaces the keys of the lost computer at its next boot"

@@ -14,6 +14,7 @@ use trilith_cluster::apply::Configuration;
 use trilith_config::cluster_file::{Config, Node, load_bundled};
 use trilith_config::operators;
 use trilith_config::secrets::Secret;
+use trilith_node::diagnosis::STATUS;
 use trilith_protocol::configuration::PATH;
 use trilith_types::names::NodeId;
 use trilith_types::status::{NodeStatus, SubjectStatus};
@@ -108,7 +109,7 @@ impl Way {
         let config = files.load(&configuration.cluster_file);
         let config =
             config.context("its cluster file is from a newer release: use that `trilith`")?;
-        let status = with_all_faults(PAUSE, || self.get(operator, "/v1/status"))?;
+        let status = with_all_faults(PAUSE, || self.get(operator, STATUS))?;
         Ok(Present { configuration, config, status })
     }
 }

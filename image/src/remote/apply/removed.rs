@@ -1,9 +1,10 @@
 //! Checks that no VM depends on a node that leaves the cluster file.
 
 use trilith_cluster::apply::{Alive, stranded};
-use trilith_cluster::vms::api::VmList;
+use trilith_cluster::vms::api::VmPage;
 use trilith_config::cluster_file::Config;
 use trilith_config::secrets::Secret;
+use trilith_endpoints as endpoints;
 
 use crate::cluster::Cluster;
 use crate::exit;
@@ -24,8 +25,10 @@ pub(super) fn refusals(
     }
     let mut present = cluster.clone();
     present.config.clone_from(before);
-    let vms = match Api::new(present, operator.clone()).and_then(|mut api| api.get("/v1/vms")) {
-        Ok(VmList { vms }) => vms,
+    let vms = match Api::new(present, operator.clone())
+        .and_then(|mut api| api.get(&endpoints::list_vms()))
+    {
+        Ok(VmPage { vms, .. }) => vms,
         Err(error) => {
             exit::note(&format!(
                 "cannot check whether the removed nodes have VMs: {error:#}\n\

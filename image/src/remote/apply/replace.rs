@@ -13,6 +13,7 @@ use trilith_cluster::apply::replacement::{obstacle, unready};
 use trilith_cluster::apply::{Alive, Configuration, losses};
 use trilith_config::secrets::ceph_key::KeyTypes;
 use trilith_node::ceph::keys::Keys;
+use trilith_node::diagnosis::STATUS;
 use trilith_node::services::Services;
 use trilith_protocol::configuration::{Offer, PATH};
 use trilith_types::names::NodeId;
@@ -239,7 +240,7 @@ impl Change<'_> {
     }
 
     fn statuses(&self) -> Result<Vec<(NodeId, NodeStatus)>> {
-        self.ask_present("/v1/status")
+        self.ask_present(STATUS)
     }
 
     /// Sends a GET request to each node that has answered before.

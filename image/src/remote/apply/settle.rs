@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
 use trilith_cluster::apply::coordinators::copied;
+use trilith_node::diagnosis::STATUS;
 use trilith_types::names::NodeId;
 use trilith_types::status::NodeStatus;
 
@@ -27,7 +28,7 @@ impl Change<'_> {
         let (mut begin, mut shown, mut fewest) = (Instant::now(), String::new(), usize::MAX);
         let (mut signs, mut worked) = (BTreeSet::new(), false);
         loop {
-            let now = way.get::<NodeStatus>(&self.operator, "/v1/status");
+            let now = way.get::<NodeStatus>(&self.operator, STATUS);
             if let Ok(Some(sign)) = now.as_ref().map(copied)
                 && signs.insert(sign.clone())
             {

@@ -5,12 +5,13 @@ use std::io::{self, BufRead as _};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use clap::Args;
-use hyper::Method;
 use serde_json::json;
 use trilith_cluster::apply::coordinators::{Coordinators, with_coordinators};
 use trilith_cluster::apply::{Alive, survival};
 use trilith_cluster::fencing::{Availability, NEVER_REPORTED};
 use trilith_config::secrets::Secret;
+use trilith_endpoints as endpoints;
+use trilith_node::diagnosis::STATUS;
 use trilith_protocol::configuration::Offer;
 use trilith_types::names::NodeId;
 
@@ -147,7 +148,7 @@ impl Change<'_> {
         ensure!(!self.has_failed(results), "run the command again");
         self.leave(&bundles).iter().for_each(|line| progress.step(line));
         for (_, way) in coordinators() {
-            if !survival::has_quorums(&way.get(&self.operator, "/v1/status")?) {
+            if !survival::has_quorums(&way.get(&self.operator, STATUS)?) {
                 way.ask(&self.operator, |agent| agent.say(survival::PATH, &names))?;
             }
         }
@@ -156,7 +157,7 @@ impl Change<'_> {
                 progress,
                 &format!("ZooKeeper and Ceph on {} have a quorum", self.name(*id)),
                 || {
-                    let status = way.get(&self.operator, "/v1/status")?;
+                    let status = way.get(&self.operator, STATUS)?;
                     ensure!(survival::has_quorums(&status), "see `trilith status`");
                     Ok(())
                 },
@@ -168,8 +169,7 @@ impl Change<'_> {
 
 /// Confirms that a node is off. Fails until Ceph blocks it.
 fn fence(api: &mut Api, name: &str) -> Result<()> {
-    let path = format!("/v1/nodes/{name}/confirm-off");
-    let state: Availability = match api.change(&Method::POST, &path, &json!({})) {
+    let state: Availability = match api.call(&endpoints::confirm_off(&name), &()) {
         Err(error) if error.to_string().contains(NEVER_REPORTED) => return Ok(()),
         state => state?,
     };

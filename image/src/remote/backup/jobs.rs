@@ -2,9 +2,9 @@
 
 use anyhow::{Context as _, Result};
 use clap::Args;
-use trilith_cluster::backups::api::JobList;
 use trilith_cluster::backups::jobs::JobView;
 use trilith_cluster::vms::tasks::TaskState;
+use trilith_endpoints as endpoints;
 use trilith_types::names::{BackupName, size};
 
 use super::Work;
@@ -49,25 +49,23 @@ impl Work {
 }
 
 pub(super) fn list(output: &Output) -> Result<Exit> {
-    output.reach.with(|api| print(&*api.get::<JobList>("/v1/jobs")?.jobs, output.json, table))
+    output.reach.with(|api| print(&*api.get(&endpoints::list_jobs())?.jobs, output.json, table))
 }
 
 pub(super) fn wait(One { id, output }: &One) -> Result<Exit> {
     output.reach.with(|api| {
-        let job = api.get(&path(id.as_str()))?;
+        let job = api.get(&endpoints::get_job(id.as_str()))?;
         follow_all(api, vec![job], output.json, TaskState::Done)
     })
 }
 
 pub(super) fn cancel(One { id, output }: &One) -> Result<Exit> {
     output.reach.with(|api| {
-        let job = api.delete(&path(id.as_str())).and_then(|()| api.get(&path(id.as_str())))?;
+        let job = api
+            .run(&endpoints::cancel_job(id.as_str()))
+            .and_then(|()| api.get(&endpoints::get_job(id.as_str())))?;
         follow_all(api, vec![job], output.json, TaskState::Cancelled)
     })
-}
-
-fn path(id: &str) -> String {
-    format!("/v1/jobs/{id}")
 }
 
 fn follow_all(
@@ -92,7 +90,7 @@ fn follow_all(
 fn follow(api: &mut Api, job: &mut JobView, progress: Progress) -> Result<()> {
     let mut shown = String::new();
     while job.finished.is_none() {
-        *job = poll(api, &path(&job.id))?;
+        *job = poll(api, &endpoints::get_job(&job.id))?;
         if job.finished.is_none() && std::mem::replace(&mut shown, detail(job)) != shown {
             progress.step(&shown);
         }

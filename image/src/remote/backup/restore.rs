@@ -2,10 +2,10 @@
 
 use anyhow::{Context as _, Result};
 use clap::Args;
-use hyper::Method;
-use trilith_cluster::backups::api::{RestoreBackup, RestoreDisk, RestoredState, path};
+use trilith_cluster::backups::api::{RestoreBackup, RestoreDisk, RestoredState};
 use trilith_cluster::backups::jobs::JobView;
 use trilith_cluster::backups::{BackupId, STATE};
+use trilith_endpoints as endpoints;
 use trilith_types::names::{VmName, VolumeName};
 use trilith_types::vms::Power;
 
@@ -182,7 +182,7 @@ fn begin(
     (name, id): (&str, &BackupId),
     request: &RestoreBackup,
 ) -> Result<JobView> {
-    let job = api.change(&Method::POST, &format!("{}/restore", path(target, id)), request)?;
+    let job = api.call(&endpoints::restore_backup(target, id), request)?;
     exit::note(&format!("restoring {name} from {}", time(id.created)));
     Ok(job)
 }
@@ -202,7 +202,7 @@ pub(super) fn cluster(
             Some(STATE),
         )?)?;
         let ask = |api: &mut Api| -> Result<RestoredState> {
-            api.change(&Method::POST, &format!("{}/records", path(target, &state)), &())
+            api.call(&endpoints::restore_records(target, &state), &())
         };
         let RestoredState { records, missing, objects, .. } = ask(api)?;
         let result = if records {

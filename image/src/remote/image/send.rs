@@ -15,6 +15,7 @@ use hyper::body::{Bytes, Frame};
 use nix::errno::Errno;
 use nix::unistd::{Whence, lseek};
 use serde::de::DeserializeOwned;
+use trilith_endpoints::{Call, content};
 use trilith_protocol::volumes::extents::{self, BLOCK, LONGEST};
 
 use super::disk::Disk;
@@ -31,8 +32,8 @@ pub(crate) const PAUSE: Duration = Duration::from_secs(3);
 /// The time between two tries while the pool has no room.
 const ROOM: Duration = Duration::from_secs(20);
 
-/// A path of the API, and further headers.
-pub(crate) type Place<'a> = (&'a str, Vec<(&'a str, String)>);
+/// The endpoint that takes a file, and further headers.
+pub(crate) type Place<'a, T> = (&'a Call<content::File, T>, Vec<(&'a str, String)>);
 
 /// The digest that identifies an upload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,7 +57,7 @@ struct Survey {
 /// Sends a disk and reads the answer.
 pub(crate) fn send<T: DeserializeOwned>(
     api: &mut Api,
-    (path, mut headers): Place<'_>,
+    (call, mut headers): Place<'_, T>,
     disk: &Disk,
     digest: Digest,
     progress: Progress,
@@ -67,12 +68,12 @@ pub(crate) fn send<T: DeserializeOwned>(
     let (reached, mut failed) = (Cell::new(0), None);
     loop {
         let (is_sent, before) = (Arc::new(AtomicBool::new(false)), reached.get());
-        let tried = api.offset(path, &headers).and_then(|from| {
+        let tried = api.offset(call, &headers).and_then(|from| {
             reached.set(from);
             let headers = [headers.clone(), vec![(extents::OFFSET, from.to_string())]].concat();
             let all = || frames(Arc::clone(&survey), from, Arc::clone(&is_sent), progress);
             let body = || Ok(StreamBody::new(futures_util::stream::iter(all())));
-            api.upload::<T, _>(path, &headers, body)
+            api.upload(call, &headers, body)
         });
         let error = match tried {
             Ok(answer) => return Ok(answer),

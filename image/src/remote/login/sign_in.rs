@@ -5,20 +5,18 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use hyper::{Method, StatusCode};
+use hyper::StatusCode;
 use serde::Deserialize;
 use trilith_cluster::access::login_codes::{AskLogin, LoginCode};
-use trilith_cluster::access::oidc::Offer;
 use trilith_cluster::access::people::api::{SignInRequest, SignedIn};
 use trilith_config::secrets::Secret;
+use trilith_endpoints as endpoints;
 use trilith_types::names::hex;
 
 use crate::cluster::make::random;
 use crate::remote::api::{Api, Refusal, time};
 use crate::{exit, terminal};
 
-/// POST begins a sign-in, and DELETE ends it.
-pub(super) const PATH: &str = "/v1/sign-in";
 /// The pause between two questions whether the code is confirmed.
 const PAUSE: Duration = Duration::from_secs(2);
 /// The longest wait for the confirmation.
@@ -52,11 +50,7 @@ pub(super) fn by_password(api: &mut Api, user: Option<&str>) -> Result<Secret> {
         Ok(text.into())
     };
     let (password, code) = (ask("Password")?, ask("Code")?);
-    token(api.change(
-        &Method::POST,
-        PATH,
-        &SignInRequest { name, password, code, cookie: false },
-    )?)
+    token(api.call(&endpoints::sign_in(), &SignInRequest { name, password, code, cookie: false })?)
 }
 
 /// Reads a line of standard input.
@@ -66,7 +60,7 @@ fn line() -> io::Result<String> {
 
 /// Whether the cluster has an identity provider.
 pub(super) fn has_provider(api: &mut Api) -> bool {
-    api.get::<Offer>("/v1/oidc").is_ok_and(|it| it.issuer.is_some())
+    api.get(&endpoints::get_oidc()).is_ok_and(|it| it.issuer.is_some())
 }
 
 /// Shows a code, and waits until the person has confirmed it on the page at this address.
@@ -74,7 +68,7 @@ pub(super) fn by_page(api: &mut Api, url: &str) -> Result<Secret> {
     let request = AskLogin { secret: hex(&random::<32>()?).into() };
     let (since, mut shown) = (Instant::now(), None);
     while since.elapsed() < PATIENCE {
-        match api.change(&Method::POST, "/v1/login-code", &request) {
+        match api.call(&endpoints::ask_login_code().answered_by::<Progress>(), &request) {
             Ok(Progress::Done(signed)) => return token(signed),
             // The code changes with the address of this computer.
             Ok(Progress::Waiting(waiting)) if shown.as_ref() != Some(&waiting) => {

@@ -17,6 +17,7 @@ use rustls::{
 };
 use tokio_rustls::TlsConnector;
 use trilith_config::secrets::Secret;
+use trilith_endpoints as endpoints;
 use trilith_types::names::{Fingerprint, hex, sha256_bytes};
 
 use crate::remote::api::Api;
@@ -74,7 +75,7 @@ impl Chain {
     pub(super) fn fetch(url: &str) -> Result<Self> {
         let recorder = Arc::new(Recorder::default());
         let tls = with_verifier(Arc::<Recorder>::clone(&recorder))?;
-        let answer = Api::at(url, tls)?.get::<()>("/v1");
+        let answer = Api::at(url, tls)?.run(&endpoints::about());
         if recorder.0.get().is_none() {
             answer?;
         }

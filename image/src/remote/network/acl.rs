@@ -2,15 +2,15 @@
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use hyper::Method;
 use ipnet::IpNet;
 use serde_json::{from_value, json};
 use trilith_cluster::networks::api::NewAclRule;
+use trilith_endpoints as endpoints;
 use trilith_types::names::NetName;
 use trilith_types::networks::acl::{AclRule, prefix};
 use trilith_types::networks::rules::Protocol;
 
-use super::{NETWORKS, full, name};
+use super::{full, name};
 use crate::exit::Exit;
 use crate::remote::show::{self, Output, print};
 use crate::terminal::agree;
@@ -72,13 +72,14 @@ pub(crate) struct Add {
 
 pub(super) fn run(command: &Command) -> Result<Exit> {
     let (Command::Add(Add { named, .. }) | Command::Remove { named, .. }) = command;
-    let path = format!("{NETWORKS}/{}/acl", named.network);
     named.output.reach.with(|api| {
         let network = match command {
-            Command::Add(options) => api.change(&Method::POST, &path, &request(options)?)?,
+            Command::Add(options) => {
+                api.call(&endpoints::add_acl_rule(&named.network), &request(options)?)?
+            }
             Command::Remove { named: Named { network, rule, .. }, yes } => {
                 agree(*yes, &format!("The rule {rule} will no longer filter {network}."))?;
-                api.change(&Method::DELETE, &format!("{path}/{rule}"), &())?
+                api.call(&endpoints::remove_acl_rule(network, rule), &())?
             }
         };
         print(&network, named.output.json, full)

@@ -2,19 +2,16 @@
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use hyper::Method;
 use trilith_cluster::networks::api::{GroupList, GroupRules};
+use trilith_endpoints as endpoints;
 use trilith_types::names::{BadValue, NetName};
 use trilith_types::networks::Group;
 use trilith_types::networks::rules::{Protocol, Rule};
 
-use super::{Delete, One, joined, name, path};
+use super::{Delete, One, joined, name};
 use crate::exit::Exit;
 use crate::remote::show::{self, Output, print};
 use crate::terminal::agree;
-
-/// The path of all groups in the API.
-const GROUPS: &str = "/v1/security-groups";
 
 /// Manage security groups. A port with groups passes only the connections that they allow.
 #[derive(Debug, Subcommand)]
@@ -69,23 +66,25 @@ pub(super) fn run(command: &Command) -> Result<Exit> {
                 file: None,
             };
             output.reach.with(|api| {
-                let GroupList { groups } = api.get(GROUPS)?;
+                let GroupList { groups } = api.get(&endpoints::list_security_groups())?;
                 if let Some(loss) =
                     groups.iter().find(|it| it.name == *name).and_then(|it| loss(it, &rules))
                 {
                     agree(*yes, &loss)?;
                 }
-                print(&api.change(&Method::PUT, &path(GROUPS, name), &rules)?, output.json, full)
+                print(&api.call(&endpoints::save_security_group(name), &rules)?, output.json, full)
             })
         }
         Command::List(output) => output.reach.with(|api| {
-            let GroupList { groups } = api.get(GROUPS)?;
+            let GroupList { groups } = api.get(&endpoints::list_security_groups())?;
             print(groups.as_slice(), output.json, list)
         }),
-        Command::Show(One { name, output }) => {
-            output.reach.with(|api| print(&api.get(&path(GROUPS, name))?, output.json, full))
+        Command::Show(One { name, output }) => output
+            .reach
+            .with(|api| print(&api.get(&endpoints::get_security_group(name))?, output.json, full)),
+        Command::Delete(options) => {
+            options.run(&endpoints::delete_security_group(&options.one.name), "group", "its rules")
         }
-        Command::Delete(options) => options.run(GROUPS, "group", "its rules"),
     }
 }
 

@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result};
 use clap::{ArgGroup, Args, Subcommand};
 use trilith_cluster::networks::api::{PortList, PortView};
 use trilith_cluster::vms::api::VmView;
+use trilith_endpoints as endpoints;
 use trilith_types::names::{NetName, VmName};
 
 use super::{joined, name, vm};
@@ -14,9 +15,6 @@ use crate::exit::Exit;
 use crate::remote::show::{self, Output, print};
 use crate::remote::vm::describe::describe;
 use crate::remote::vm::settings::switch;
-
-/// The path of all ports in the API.
-pub(super) const PORTS: &str = "/v1/ports";
 
 /// Show and change the ports of VMs. A VM has one for each NIC in a network.
 #[derive(Debug, Subcommand)]
@@ -58,9 +56,9 @@ pub(crate) struct Set {
 /// Runs a command.
 pub(super) fn run(command: &Command) -> Result<Exit> {
     match command {
-        Command::List(output) => output
-            .reach
-            .with(|api| print(api.get::<PortList>(PORTS)?.ports.as_slice(), output.json, list)),
+        Command::List(output) => output.reach.with(|api| {
+            print(api.get(&endpoints::list_ports())?.ports.as_slice(), output.json, list)
+        }),
         Command::Set(options) => set(options),
     }
 }
@@ -68,7 +66,7 @@ pub(super) fn run(command: &Command) -> Result<Exit> {
 fn set(options: &Set) -> Result<Exit> {
     let Set { vm, card, security_group, no_security_group, balancer, address, output } = options;
     output.reach.with(|api| {
-        let present: VmView = api.get(&format!("/v1/vms/{vm}"))?;
+        let present: VmView = api.get(&endpoints::get_vm(&vm))?;
         let mut spec = present.spec.clone();
         let nic = spec
             .nics
@@ -81,8 +79,8 @@ fn set(options: &Set) -> Result<Exit> {
         if !address.is_empty() {
             nic.addresses.clone_from(address);
         }
-        describe(api, &present, &spec, "")?;
-        let PortList { mut ports } = api.get(PORTS)?;
+        describe(api, &present, &spec, false)?;
+        let PortList { mut ports } = api.get(&endpoints::list_ports())?;
         ports.retain(|port| port.vm == *vm && port.card + 1 == card.get());
         print(ports.as_slice(), output.json, list)
     })

@@ -4,17 +4,14 @@ use std::net::IpAddr;
 
 use anyhow::Result;
 use clap::{ArgGroup, Args, Subcommand};
-use hyper::Method;
 use trilith_cluster::networks::api::{NewPublic, PublicList, PublicView};
+use trilith_endpoints as endpoints;
 use trilith_types::names::{NetName, VmName};
 use trilith_types::networks::{Service, Target, Transport};
 
-use super::{Delete, One, joined, name, path, vm};
+use super::{Delete, One, joined, name, vm};
 use crate::exit::Exit;
 use crate::remote::show::{self, Output, print};
-
-/// The path of all public addresses in the API.
-const PUBLICS: &str = "/v1/public-addresses";
 
 /// Manage public addresses, forwarded ports and load balancers.
 #[derive(Debug, Subcommand)]
@@ -65,16 +62,20 @@ pub(super) fn run(command: &Command) -> Result<Exit> {
             };
             let full = |public: &PublicView| show::fields(HEAD.into_iter().zip(row(public)));
             output.reach.with(|api| {
-                print(&api.change(&Method::PUT, &path(PUBLICS, name), &request)?, output.json, full)
+                print(
+                    &api.call(&endpoints::create_public_address(name), &request)?,
+                    output.json,
+                    full,
+                )
             })
         }
         Command::List(output) => output.reach.with(|api| {
-            let PublicList { publics } = api.get(PUBLICS)?;
+            let PublicList { publics } = api.get(&endpoints::list_public_addresses())?;
             let none = "no public addresses: `trilith network public create` makes one";
             print(&publics, output.json, |all| show::list(HEAD, all.iter().map(row), none))
         }),
         Command::Delete(options) => options.run(
-            PUBLICS,
+            &endpoints::delete_public_address(&options.one.name),
             "public address",
             "its connections, and others can get its address",
         ),

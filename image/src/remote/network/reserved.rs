@@ -4,11 +4,11 @@ use std::net::IpAddr;
 
 use anyhow::Result;
 use clap::Args;
-use hyper::Method;
+use trilith_endpoints as endpoints;
 use trilith_types::names::MacAddr;
 use trilith_types::networks::Reservation;
 
-use super::{NETWORKS, One, full};
+use super::{One, full};
 use crate::exit::Exit;
 use crate::remote::show::print;
 
@@ -31,18 +31,16 @@ pub(crate) struct Reserve {
 
 pub(super) fn reserve(options: &Reserve) -> Result<Exit> {
     let Address { network: One { name, output }, address } = &options.address;
-    let (path, request) = (
-        format!("{NETWORKS}/{name}/reservations"),
-        Reservation { address: *address, mac: options.mac },
-    );
-    output.reach.with(|api| print(&api.change(&Method::POST, &path, &request)?, output.json, full))
+    let call = endpoints::reserve_address(name);
+    let request = Reservation { address: *address, mac: options.mac };
+    output.reach.with(|api| print(&api.call(&call, &request)?, output.json, full))
 }
 
 pub(super) fn release(
     Address { network: One { name, output }, address }: &Address,
 ) -> Result<Exit> {
-    let path = format!("{NETWORKS}/{name}/reservations/{address}");
-    output.reach.with(|api| print(&api.change(&Method::DELETE, &path, &())?, output.json, full))
+    let call = endpoints::release_address(name, address);
+    output.reach.with(|api| print(&api.call(&call, &())?, output.json, full))
 }
 
 pub(super) fn text(Reservation { address, mac }: &Reservation) -> String {

@@ -3,14 +3,12 @@
 use anyhow::Result;
 use clap::Subcommand;
 use trilith_cluster::networks::api::TenantList;
+use trilith_endpoints as endpoints;
 use trilith_types::networks::Tenant;
 
-use super::{One, delete, path};
+use super::{One, delete};
 use crate::exit::Exit;
 use crate::remote::show::{self, Output, print};
-
-/// The path of all tenants in the API.
-const TENANTS: &str = "/v1/tenants";
 
 /// Manage tenants. Two tenants can use the same addresses, and cannot reach each other.
 #[derive(Debug, Subcommand)]
@@ -27,14 +25,16 @@ pub(crate) enum Command {
 pub(super) fn run(command: &Command) -> Result<Exit> {
     match command {
         Command::Create(One { name, output }) => output.reach.with(|api| {
-            api.put(&path(TENANTS, name))?;
+            api.run(&endpoints::create_tenant(name))?;
             print(name, output.json, |name| format!("the tenant {name} exists\n"))
         }),
         Command::List(output) => output.reach.with(|api| {
-            let TenantList { tenants } = api.get(TENANTS)?;
+            let TenantList { tenants } = api.get(&endpoints::list_tenants())?;
             print(tenants.as_slice(), output.json, list)
         }),
-        Command::Delete(one) => one.output.reach.with(|api| delete(api, TENANTS, one)),
+        Command::Delete(one) => {
+            one.output.reach.with(|api| delete(api, &endpoints::delete_tenant(&one.name), one))
+        }
     }
 }
 

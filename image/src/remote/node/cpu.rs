@@ -2,9 +2,9 @@
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
-use hyper::Method;
 use trilith_cluster::vms::api::{NodeList, NodeView};
 use trilith_cluster::vms::cpus::AcceptCpu;
+use trilith_endpoints as endpoints;
 use trilith_types::names::NodeName;
 
 use crate::exit::{self, Exit};
@@ -25,7 +25,7 @@ pub(super) struct Options {
 
 /// Lowers the common CPU features to those of a node.
 pub(super) fn accept(api: &mut Api, node: &NodeName, options: &Options) -> Result<Exit> {
-    let NodeList { nodes } = api.get("/v1/nodes")?;
+    let NodeList { nodes } = api.get(&endpoints::list_nodes())?;
     let found = nodes.into_iter().find(|it| it.name == *node);
     let features =
         found.with_context(|| format!("the cluster has no node {node}"))?.missing_features;
@@ -38,8 +38,8 @@ pub(super) fn accept(api: &mut Api, node: &NodeName, options: &Options) -> Resul
         "{node} lacks {lost}. VMs lose these features at their next start, and an OS that needs one does not boot then."
     );
     ensure!(options.yes || terminal::confirmed(&question)?, "nothing is changed");
-    let path = format!("/v1/nodes/{node}/accept-cpu");
-    let NodeView { name, .. } = api.change(&Method::POST, &path, &AcceptCpu { features })?;
+    let NodeView { name, .. } =
+        api.call(&endpoints::accept_node_cpu(&node), &AcceptCpu { features })?;
     exit::note(&format!("{name} can have VMs; each VM loses {lost} at its next start"));
     Ok(Exit::Ok)
 }

@@ -2,9 +2,8 @@
 
 use anyhow::Result;
 use clap::Args;
-use hyper::Method;
-use serde_json::json;
 use trilith_cluster::vms::api::{DrainNode, NodeView, VmList};
+use trilith_endpoints as endpoints;
 use trilith_types::names::NodeName;
 
 use crate::exit::{self, Exit};
@@ -35,10 +34,9 @@ pub(super) struct Options {
 /// Drains a node.
 pub(super) fn drain(api: &mut Api, node: &NodeName, options: &Options) -> Result<Exit> {
     let Options { on_failure, plan, detach, json } = options;
-    let query = if *plan { "?plan=true" } else { "" };
-    let path = format!("/v1/nodes/{node}/drain{query}");
+    let call = endpoints::drain_node(node).plan_if(*plan);
     let request = DrainNode { fallback: on_failure.fallback };
-    let VmList { vms } = api.change(&Method::POST, &path, &request)?;
+    let VmList { vms } = api.call(&call, &request)?;
     if *plan {
         show_plan(&vms, *json)?;
         return Ok(Exit::Ok);
@@ -53,8 +51,7 @@ pub(super) fn drain(api: &mut Api, node: &NodeName, options: &Options) -> Result
 
 /// Ends the drain of a node.
 pub(super) fn undrain(api: &mut Api, node: &NodeName) -> Result<Exit> {
-    let NodeView { name, .. } =
-        api.change(&Method::POST, &format!("/v1/nodes/{node}/undrain"), &json!({}))?;
+    let NodeView { name, .. } = api.call(&endpoints::undrain_node(&node), &())?;
     exit::note(&format!("{name} can have VMs again"));
     Ok(Exit::Ok)
 }

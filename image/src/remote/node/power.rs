@@ -7,6 +7,7 @@ use clap::Args;
 use hyper::StatusCode;
 use trilith_cluster::rollout::GONE;
 use trilith_cluster::shutdown::{Action, Command, PATH};
+use trilith_node::diagnosis::LOGS;
 use trilith_node::diagnosis::journal::Line;
 use trilith_protocol::shutdown::UNIT;
 
@@ -78,7 +79,7 @@ fn may_return(node: &str, silence: Duration) -> Result<()> {
 /// Prints the messages about the VMs that are newer than the time `shown`.
 fn follow(agent: &mut Agent, shown: &mut u64) -> Result<()> {
     let known = *shown;
-    agent.lines(&format!("/v1/logs?unit={UNIT}&boot=0&lines=1000&follow=true"), |text| {
+    agent.lines(&format!("{LOGS}?unit={UNIT}&boot=0&lines=1000&follow=true"), |text| {
         let line: Line = serde_json::from_str(text)?;
         if line.name != "systemd" && line.at > known {
             eprintln!("  {}", line.text);

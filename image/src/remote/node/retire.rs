@@ -4,10 +4,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
-use hyper::Method;
 use trilith_cluster::vms::api::{DrainNode, VmList};
+use trilith_endpoints as endpoints;
 use trilith_node::ceph::osds::Osds;
 use trilith_node::ceph::osds::command::{Answer, Command, PATH, Verb};
+use trilith_node::diagnosis::STATUS;
 use trilith_types::names::NodeName;
 use trilith_types::status::NodeStatus;
 use trilith_types::status::values::Retirement;
@@ -64,10 +65,9 @@ pub(super) fn run(
         show(&order(Verb::Stay, false)?)?;
         return drain::undrain(api, node);
     }
-    let path = format!("/v1/nodes/{node}/drain");
     let request = DrainNode { fallback: options.on_failure.fallback };
     let steps = order(Verb::Retire, true).with_context(|| format!("{node} cannot retire"))?;
-    let VmList { vms } = api.change(&Method::POST, &format!("{path}?plan=true"), &request)?;
+    let VmList { vms } = api.call(&endpoints::drain_node(node).plan(), &request)?;
     if !vms.is_empty() {
         show_plan(&vms, false)?;
     }
@@ -76,7 +76,7 @@ pub(super) fn run(
         let is_confirmed = terminal::confirmed("Removed OSDs and erased data cannot return.")?;
         ensure!(is_confirmed, "nothing is changed");
     }
-    let VmList { vms } = api.change(&Method::POST, &path, &request)?;
+    let VmList { vms } = api.call(&endpoints::drain_node(node), &request)?;
     let has_steps = !order(Verb::Retire, false)?.is_empty();
     exit::note(&format!("{node} retires; `trilith node {node} retire --cancel` ends that"));
     if options.detach {
@@ -97,7 +97,7 @@ fn follow(connect: impl Fn() -> Result<Agent>, node: &NodeName, has_steps: bool)
     let mut shown = Vec::new();
     let mut heard = Instant::now();
     let look = || -> Result<Option<Retirement>> {
-        let status: NodeStatus = serde_json::from_slice(&connect()?.get("/v1/status")?)?;
+        let status: NodeStatus = serde_json::from_slice(&connect()?.get(STATUS)?)?;
         let values = status.values(Osds::NAME).context("it reports no disks")?;
         ensure!(values.retirement.is_some() || !has_steps, "it does not show its retirement");
         Ok(values.retirement.clone())

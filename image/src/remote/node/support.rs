@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use anyhow::{Context as _, Result};
-use trilith_node::diagnosis::PARTS;
 use trilith_node::diagnosis::disks::{self, Disk};
 use trilith_node::diagnosis::net::Net;
+use trilith_node::diagnosis::{DISKS, NET, PARTS, STATUS};
 use trilith_types::utc;
 
 use super::agent::Agent;
@@ -49,11 +49,11 @@ pub(super) fn write(
     let now = now.duration_since(SystemTime::UNIX_EPOCH)?.as_secs();
     let mut archive = Archive { folder, tar, now };
     archive.add("cluster.yaml", cluster.text.as_bytes())?;
-    archive.add("status.json", &agent.get("/v1/status")?)?;
-    let net = agent.get("/v1/net")?;
+    archive.add("status.json", &agent.get(STATUS)?)?;
+    let net = agent.get(NET)?;
     archive.add("net.txt", text(&serde_json::from_slice::<Net>(&net)?.lines()).as_bytes())?;
     archive.add("net.json", &net)?;
-    let all = agent.get("/v1/disks")?;
+    let all = agent.get(DISKS)?;
     let list: Vec<Disk> = serde_json::from_slice(&all)?;
     archive.add("disks.txt", text(&disks::lines(&list)).as_bytes())?;
     archive.add("disks.json", &all)?;

@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
-use hyper::Method;
 use trilith_cluster::networks::api::NetworkList;
+use trilith_endpoints as endpoints;
 use trilith_pvc::backup::{Backup, FILES};
 use trilith_pvc::domain::Domain;
-use trilith_pvc::imports::{Import, ImportList, PATH, Round};
+use trilith_pvc::imports::{Import, ImportList, Round};
 use trilith_pvc::names::Names;
 use trilith_types::names::VmName;
 use trilith_types::vms::Nic;
@@ -56,12 +56,12 @@ pub(super) fn run(options: &Options) -> Result<Exit> {
             }
         }
         let discard = format!("`trilith pvc discard {name}`");
-        let ImportList { imports } = api.get(PATH)?;
+        let ImportList { imports } = api.get(&endpoints::list_imports())?;
         ensure!(
             imports.iter().all(|it| it.name != name),
             "the cluster has a copy of {name} already: delete it with {discard}, or use `--as NAME`"
         );
-        api.store(&format!("{PATH}/{name}?plan=true"), &round)?;
+        api.send(&endpoints::begin_import(&name).plan(), &round)?;
         round.spec.notes.lines().for_each(exit::note);
         send(api, &name, round, &chain).with_context(|| {
             format!("{name} is not restored; {discard} deletes the data that has arrived")
@@ -85,7 +85,7 @@ impl Options {
             domain.devices.cards.iter_mut().for_each(|card| card.mac = None);
         }
         let moved = self.network.as_ref().map(|to| (to, std::mem::take(&mut domain.devices.cards)));
-        let NetworkList { networks, .. } = api.get("/v1/networks")?;
+        let NetworkList { networks, .. } = api.get(&endpoints::list_networks())?;
         let names = Names::new(&api.config()?.settings.pvc, networks.iter().map(|it| &it.network));
         let (name, mut round) = backup.vm()?.round(&domain, &backup.snapshot(), &names)?;
         if let Some((to, cards)) = moved.filter(|(to, _)| *to != "none") {
@@ -128,13 +128,14 @@ fn send(api: &mut Api, name: &VmName, mut round: Round, chain: &[Folder]) -> Res
     let progress = Progress::start();
     for (folder, backup) in chain {
         round.snapshot = backup.snapshot();
-        let import: Import = api.change(&Method::PUT, &format!("{PATH}/{name}"), &round)?;
+        let import: Import = api.call(&endpoints::begin_import(&name), &round)?;
         for (disk, source) in round.sources.iter().enumerate() {
-            let (file, path) = (folder.join(backup.file(source)), import.disk_path(disk));
+            let file = folder.join(backup.file(source));
+            let write = endpoints::write_import(&import.name, &import.round_id, &(disk + 1));
             progress.step(&file.display().to_string());
-            let sent = api.upload::<Import, _>(&path, &[], || Upload::open(&file, progress));
+            let sent = api.upload(&write, &[], || Upload::open(&file, progress));
             sent.with_context(|| format!("cannot restore {}", file.display()))?;
-            api.change::<Import>(&Method::POST, &format!("{path}/seal"), &())?;
+            api.run(&endpoints::seal_import(&import.name, &import.round_id, &(disk + 1)))?;
         }
         round.base = Some(backup.snapshot());
     }

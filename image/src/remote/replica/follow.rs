@@ -2,8 +2,9 @@
 
 use anyhow::{Result, bail};
 use trilith_cluster::replicas::api::ReplicaView;
+use trilith_endpoints as endpoints;
 
-use super::{REPLICAS, text};
+use super::text;
 use crate::progress::Progress;
 use crate::remote::api::Api;
 use crate::remote::poll::poll;
@@ -28,7 +29,7 @@ pub(super) fn follow(
         if std::mem::replace(&mut shown, text::detail(&replica)) != shown {
             progress.step(&format!("{name}: {shown}"));
         }
-        replica = poll(api, &format!("{REPLICAS}/{}", replica.id))?;
+        replica = poll(api, &endpoints::get_replica(&replica.id))?;
     }
     Ok(replica)
 }

@@ -2,16 +2,16 @@
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
-use hyper::Method;
 use trilith_cluster::replicas::api::ReplicaState::{Demoting, Moving, Promoting, Standby};
 use trilith_cluster::replicas::api::{
     DemoteReplica, DrillReplica, MoveReplica, PromoteReplica, ReplicaList, ReplicaView,
 };
 use trilith_cluster::replicas::promotion::{DRILL, copy_name};
+use trilith_endpoints as endpoints;
 use trilith_types::names::VmName;
 use trilith_types::status::text::span;
 
-use super::{One, REPLICAS, agree, post, seconds, text};
+use super::{One, agree, post, seconds, text};
 use crate::exit::{self, Exit};
 use crate::remote::api::time;
 use crate::remote::show::{Output, print};
@@ -131,7 +131,8 @@ pub(super) fn drill(DrillOptions { one, at, keep }: &DrillOptions) -> Result<Exi
     one.with(|api, it| {
         let (request, name) =
             (DrillReplica { at: at.among(&it)?, keep: Some(*keep) }, copy_name(&it.name, DRILL)?);
-        let done = post(api, &it, "drill", &request, |it| !it.cloning.is_empty())?;
+        let done =
+            post(api, &endpoints::drill_replica(&it.id), &request, |it| !it.cloning.is_empty())?;
         vm::started(api, &name)?;
         exit::note(&format!(
             "{name} runs for {}: `trilith vm console {name}` shows it",
@@ -146,10 +147,10 @@ pub(super) fn to_peer(
 ) -> Result<Exit> {
     one.with(|api, it| {
         if *cancel {
-            return api.change(&Method::DELETE, &format!("{REPLICAS}/{}/move", it.id), &());
+            return api.call(&endpoints::cancel_replica_move(&it.id), &());
         }
         let request = MoveReplica { now: *now, delete_snapshots: *delete_snapshots };
-        post(api, &it, "move?plan=true", &request, |_| false)?;
+        post(api, &endpoints::move_replica(&it.id).plan(), &request, |_| false)?;
         agree(
             *yes,
             &format!(
@@ -157,7 +158,9 @@ pub(super) fn to_peer(
                 it.name, it.peer
             ),
         )?;
-        let done = post(api, &it, "move", &request, |it| matches!(it.state, Moving | Demoting))?;
+        let done = post(api, &endpoints::move_replica(&it.id), &request, |it| {
+            matches!(it.state, Moving | Demoting)
+        })?;
         ensure!(
             done.state == Standby,
             "{} has not moved: {}",
@@ -174,7 +177,7 @@ pub(super) fn promote(
 ) -> Result<Exit> {
     one.with(|api, it| {
         let request = PromoteReplica { at: at.among(&it)?, name: other.clone(), network: network.clone(), stopped: *stopped };
-        let ReplicaView { name, peer, seals, age, state, .. } = post(api, &it, "promote?plan=true", &request, |_| false)?;
+        let ReplicaView { name, peer, seals, age, state, .. } = post(api, &endpoints::promote_replica(&it.id).plan(), &request, |_| false)?;
         let data = match seals.last().filter(|_| state == Standby).map(|newest| (request.at.unwrap_or(*newest), newest)) {
             Some((chosen, newest)) => format!("its data from {}, which is {} old", time(chosen), span(age + newest - chosen)),
             None => "the data that it has here".into(),
@@ -183,7 +186,7 @@ pub(super) fn promote(
             "{name} will have {data}. Later changes in {peer} will be missing.\n\
              If {peer} still runs {name}, both copies will run until the clusters have contact again."
         ))?;
-        let done = post(api, &it, "promote", &request, |it| it.state == Promoting)?;
+        let done = post(api, &endpoints::promote_replica(&it.id), &request, |it| it.state == Promoting)?;
         if *stopped { Ok(done) } else { vm::started(api, &done.name).map(|()| done) }
     })
 }
@@ -193,13 +196,13 @@ pub(super) fn confirm(one: &One, yes: bool) -> Result<Exit> {
         let Some(oldest) = it.kept.first() else { return Ok(it) };
         let (name, oldest) = (&it.name, time(*oldest));
         agree(yes, &format!("The copies of {name} from before its promotion will be deleted, back to that of {oldest}."))?;
-        post(api, &it, "confirm", &(), |_| false)
+        post(api, &endpoints::confirm_promotion(&it.id), &(), |_| false)
     })
 }
 
 pub(super) fn start(StartOptions { names, yes, output }: &StartOptions) -> Result<Exit> {
     output.reach.with(|api| {
-        let ReplicaList { mut replicas } = api.get(REPLICAS)?;
+        let ReplicaList { mut replicas } = api.get(&endpoints::list_replicas())?;
         replicas.retain(|it| it.waits && (names.is_empty() || names.contains(&it.name)));
         for name in names {
             ensure!(
@@ -213,7 +216,7 @@ pub(super) fn start(StartOptions { names, yes, output }: &StartOptions) -> Resul
             "These VMs will start: {}.\nEach that was promoted in its peer will run twice, until the clusters have contact again.",
             listed.join(", ")
         ))?;
-        let started = replicas.iter().map(|it| post(api, it, "start", &(), |_| false));
+        let started = replicas.iter().map(|it| post(api, &endpoints::start_without_peer(&it.id), &(), |_| false));
         let started = started.collect::<Result<Vec<_>>>()?;
         started.iter().try_for_each(|it| vm::started(api, &it.name))?;
         print(&*started, output.json, text::list)
@@ -234,6 +237,8 @@ pub(super) fn demote(
                 ),
             )?;
         }
-        post(api, &it, "demote", &request, |it| it.state == Demoting || !it.cloning.is_empty())
+        post(api, &endpoints::demote_replica(&it.id), &request, |it| {
+            it.state == Demoting || !it.cloning.is_empty()
+        })
     })
 }

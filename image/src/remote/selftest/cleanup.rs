@@ -8,14 +8,14 @@
 //! | image | its name has the ID of a run, and its hash is that of the guest |
 
 use anyhow::{Context as _, Result, ensure};
-use hyper::Method;
-use trilith_cluster::backups::api::{BackupList, JobList, path};
+use trilith_cluster::backups::api::JobList;
 use trilith_cluster::backups::jobs::JobView;
 use trilith_cluster::backups::{Backup, BackupId};
 use trilith_cluster::selftest::{Check, Fault, Line, Outcome, Reason, guest};
 use trilith_cluster::vms::Image;
-use trilith_cluster::vms::api::{ImageList, ViewState, VmList, VmView};
+use trilith_cluster::vms::api::{ImageList, ViewState, VmPage, VmView};
 use trilith_cluster::vms::tasks::TaskState;
+use trilith_endpoints as endpoints;
 use trilith_types::names::sha256_hex;
 
 use super::patience::Subject;
@@ -42,14 +42,14 @@ pub(super) fn finish(api: &mut Api, report: &mut Report, targets: &[Target], run
 
 /// The VMs of the runs with certain IDs.
 fn vms(api: &mut Api, is_meant: impl Fn(&str) -> bool) -> Result<Vec<VmView>> {
-    let VmList { mut vms } = api.get("/v1/vms")?;
+    let VmPage { mut vms, .. } = api.get(&endpoints::list_vms())?;
     vms.retain(|vm| guest::run_of(vm.name.as_str(), &vm.spec).is_some_and(&is_meant));
     Ok(vms)
 }
 
 /// Their images.
 fn images(api: &mut Api, is_meant: impl Fn(&str) -> bool) -> Result<Vec<Image>> {
-    let ImageList { mut images, .. } = api.get("/v1/images")?;
+    let ImageList { mut images, .. } = api.get(&endpoints::list_images())?;
     let hash = sha256_hex(&guest::disk());
     images.retain(|it| {
         guest::run_in(it.name.as_str()).is_some_and(&is_meant) && it.sha256.to_string() == hash
@@ -74,7 +74,7 @@ fn remove(api: &mut Api, targets: &[Target], run: Option<&str>) -> Result<()> {
         );
     }
     for image in images(api, is_meant)? {
-        let deleted = api.delete(&format!("/v1/images/{}", image.name));
+        let deleted = api.run(&endpoints::delete_image(&image.name));
         results.push(deleted.with_context(|| format!("image {}", image.name)));
     }
     results.into_iter().collect()
@@ -82,17 +82,17 @@ fn remove(api: &mut Api, targets: &[Target], run: Option<&str>) -> Result<()> {
 
 /// The backups of a VM on a target, by its name or ID.
 pub(super) fn backups(api: &mut Api, target: &str, vm: &str) -> Result<Vec<Backup>> {
-    Ok(api.get::<BackupList>(&format!("/v1/targets/{target}/backups?name={vm}"))?.backups)
+    Ok(api.get(&endpoints::list_backups(&target).query("name", &vm))?.backups)
 }
 
 /// Deletes a VM for good if it exists, and waits until its disks are gone.
 pub(super) fn delete(api: &mut Api, name: &str) -> Result<()> {
-    let (path, mut refusal) = (format!("/v1/vms/{name}"), String::new());
+    let mut refusal = String::new();
     let gone = until(api, STEP, Subject::Vm(name), |api| {
-        let deleted = match api.get::<VmView>(&path) {
+        let deleted = match api.get(&endpoints::get_vm(name)) {
             Err(error) if is_missing(&error) => return Ok(Some(())),
             Ok(vm) if vm.state == ViewState::Deleting => Ok(()),
-            answer => answer.and_then(|_| api.delete(&path)),
+            answer => answer.and_then(|_| api.run(&endpoints::delete_vm(name))),
         };
         match deleted {
             // The VM may be in the middle of a move or a rollback.
@@ -107,7 +107,7 @@ pub(super) fn delete(api: &mut Api, name: &str) -> Result<()> {
 /// The jobs that back up a VM, and those that restore its copy. A cluster without targets has none.
 fn jobs(api: &mut Api, name: &str) -> Result<Vec<JobView>> {
     let (action, copy) = (format!("back up {name}"), format!("{name}{}", guest::COPY));
-    let JobList { mut jobs } = api.get("/v1/jobs")?;
+    let JobList { mut jobs } = api.get(&endpoints::list_jobs())?;
     jobs.retain(|job| {
         job.action == action || job.starts.as_ref().is_some_and(|it| it.as_str() == copy)
     });
@@ -116,9 +116,8 @@ fn jobs(api: &mut Api, name: &str) -> Result<Vec<JobView>> {
 
 /// Waits for the end of a job; `None`: it still runs.
 fn end(api: &mut Api, job: &JobView) -> Result<Option<JobView>> {
-    let path = format!("/v1/jobs/{}", job.id);
     until(api, STEP, Subject::Job(job), |api| {
-        Ok(Some(api.get::<JobView>(&path)?).filter(|it| it.finished.is_some()))
+        Ok(Some(api.get(&endpoints::get_job(&job.id))?).filter(|it| it.finished.is_some()))
     })
 }
 
@@ -126,7 +125,7 @@ fn end(api: &mut Api, job: &JobView) -> Result<Option<JobView>> {
 fn settle(api: &mut Api, name: &str) -> Result<()> {
     for job in jobs(api, name)?.iter().filter(|job| job.finished.is_none()) {
         // This is refused if the job has just ended.
-        let cancelled = api.delete(&format!("/v1/jobs/{}", job.id));
+        let cancelled = api.run(&endpoints::cancel_job(&job.id));
         if end(api, job)?.is_none() {
             cancelled?;
             anyhow::bail!("job {} does not end", job.id);
@@ -155,7 +154,7 @@ fn forget(api: &mut Api, targets: &[Target], vm: &VmView) -> Result<()> {
             job: job.id.clone(),
         }));
         for id in &ids {
-            let job: JobView = api.change(&Method::DELETE, &path(name, id), &())?;
+            let job: JobView = api.call(&endpoints::delete_backup(name, id), &())?;
             let is_done = end(api, &job)?.is_some_and(|it| it.state == TaskState::Done);
             ensure!(is_done, "its backup on {name} is not deleted: see `trilith backup jobs`");
         }

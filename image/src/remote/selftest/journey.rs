@@ -5,16 +5,18 @@ use std::time::Duration;
 
 use anyhow::Result;
 use http_body_util::Full;
-use hyper::Method;
 use hyper::body::Bytes;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
-use trilith_cluster::backups::api::{self as backups, JobList, RestoreBackup};
+use trilith_cluster::backups::BackupId;
+use trilith_cluster::backups::api::RestoreBackup;
 use trilith_cluster::backups::jobs::JobView;
 use trilith_cluster::selftest::{Check, Fault, Line, Outcome, Reason, guest};
 use trilith_cluster::vms::api::{CONSOLE, ChangeVm, NodeList, ViewState, VmView};
+use trilith_cluster::vms::snapshots::attached::RollBackVm;
 use trilith_cluster::vms::tasks::TaskState;
+use trilith_endpoints as endpoints;
 use trilith_types::names::{NodeName, VmName};
 use trilith_types::vms::{Firmware, Power};
 
@@ -95,7 +97,7 @@ impl Journey<'_> {
             let line = |check| Line { number: Some(target.number), ..line(check) };
             let saved = self.step(line(Check::Backup), |it| it.backup(target));
             let reason = target.obstacle.unwrap_or(Reason::Depends);
-            self.step(line(Check::Restore), |it| it.restore(&saved.ok_or(reason)?));
+            self.step(line(Check::Restore), |it| it.restore(target, &saved.ok_or(reason)?));
         }
     }
 
@@ -143,16 +145,18 @@ impl Journey<'_> {
     /// Waits for a state of a VM. A node learns of a new VM a moment later.
     fn reach(&mut self, name: &str, is_reached: impl Fn(&VmView) -> bool) -> Result<VmView, Stop> {
         let mut last = "the VM does not exist".to_owned();
-        let path = format!("/v1/vms/{name}");
-        let found = self.wait(STEP, Subject::Vm(name), |api| match api.get::<VmView>(&path) {
-            Err(error) if is_missing(&error) => Ok(None),
-            answer => {
-                let vm = answer?;
-                last =
-                    vm.problem.clone().unwrap_or_else(|| format!("the VM is still {}", vm.state));
-                Ok(Some(vm).filter(&is_reached))
-            }
-        })?;
+        let found =
+            self.wait(STEP, Subject::Vm(name), |api| match api.get(&endpoints::get_vm(&name)) {
+                Err(error) if is_missing(&error) => Ok(None),
+                answer => {
+                    let vm = answer?;
+                    last = vm
+                        .problem
+                        .clone()
+                        .unwrap_or_else(|| format!("the VM is still {}", vm.state));
+                    Ok(Some(vm).filter(&is_reached))
+                }
+            })?;
         found.ok_or(Stop(Outcome::Failed(Fault::RequestFails), last))
     }
 
@@ -160,14 +164,10 @@ impl Journey<'_> {
         self.reach(name, |vm| vm.state == ViewState::Running)
     }
 
-    fn path(&self, more: &str) -> String {
-        format!("/v1/vms/{}{more}", self.name)
-    }
-
     fn start(&mut self) -> Result<VmView, Stop> {
         let (name, disk) = (self.name.clone(), Bytes::from(guest::disk()));
         let file = || Ok(Full::new(disk.clone()));
-        self.api.upload::<Value, _>(&format!("/v1/images/{name}"), &[], file)?;
+        self.api.upload(&endpoints::add_image(&name), &[], file)?;
         let spec = json!({
             "cpus": 1,
             "memory": 16 << 20,
@@ -177,7 +177,7 @@ impl Journey<'_> {
             "notes": "`trilith cluster test` has created this VM, and removes it.",
         });
         let request = json!({ "names": [name], "spec": spec, "power": Power::On });
-        self.api.change::<Value>(&Method::POST, "/v1/vms", &request)?;
+        self.api.send(&endpoints::create_vms().with_json(), &request)?;
         self.running(&name)
     }
 
@@ -226,7 +226,7 @@ impl Journey<'_> {
     }
 
     fn move_to(&mut self, to: &NodeName, runs_vms: bool) -> Result<(), Stop> {
-        let NodeList { nodes } = self.api.get("/v1/nodes")?;
+        let NodeList { nodes } = self.api.get(&endpoints::list_nodes())?;
         let node = nodes.iter().find(|it| it.name == *to).ok_or(Reason::NotApplied)?;
         if !runs_vms || node.drained {
             return Err(Reason::NoVms.into());
@@ -243,8 +243,7 @@ impl Journey<'_> {
             let is_alone = !others.filter_map(|it| config.node(it.id)).any(|it| it.runs_vms);
             return Err(Stop::from(if is_alone { Reason::OneNode } else { Reason::Depends }));
         }
-        let path = self.path("/move");
-        self.api.change::<Value>(&Method::POST, &path, &json!({ "to": to }))?;
+        self.api.send(&endpoints::move_vm(&name).with_json(), &json!({ "to": to }))?;
         let vm = self.reach(&name, |vm| vm.moving.is_none() && vm.version != before.version)?;
         if vm.node.as_ref() != Some(to) {
             return Err(Stop(Outcome::Failed(Fault::RequestFails), vm.problem.unwrap_or_default()));
@@ -253,24 +252,24 @@ impl Journey<'_> {
         self.write()
     }
 
-    fn switch(&mut self, power: Power) -> Result<Value> {
-        let (path, change) =
-            (self.path(""), ChangeVm { power: Some(power), ..ChangeVm::default() });
-        self.api.change(&Method::PATCH, &path, &change)
+    fn switch(&mut self, power: Power) -> Result<()> {
+        let change = ChangeVm { power: Some(power), ..ChangeVm::default() };
+        self.api.send(&endpoints::change_vm(&self.name), &change)
     }
 
     /// Takes a snapshot, overwrites the mark, and rolls back. After a failure, the state of the VM is unknown.
     fn snapshot(&mut self) -> Result<(), Stop> {
-        let (name, path, mark) = (self.name.clone(), self.path("/snapshots"), self.mark);
+        let name = self.name.clone();
+        let mark = self.mark;
         let is_off =
             |vm: &VmView| vm.state == ViewState::Off && vm.rollback.is_none() && !vm.changing;
-        self.api.change::<Value>(&Method::POST, &path, &json!({ "name": "test" }))?;
+        self.api.send(&endpoints::take_snapshot(&name).with_json(), &json!({ "name": "test" }))?;
         self.obstacle = Some(Reason::Depends);
         self.write()?;
         // The guest does not react to a request to shut down.
         self.switch(Power::Cut)?;
         self.reach(&name, is_off)?;
-        self.roll_back(&format!("{path}/test/rollback"))?;
+        self.roll_back("test")?;
         self.reach(&name, is_off)?;
         self.switch(Power::On)?;
         self.running(&name)?;
@@ -281,15 +280,16 @@ impl Journey<'_> {
     }
 
     /// Begins a rollback, which is refused until the controller has recorded the end of the VM.
-    fn roll_back(&mut self, path: &str) -> Result<(), Stop> {
+    fn roll_back(&mut self, snapshot: &str) -> Result<(), Stop> {
+        let rollback = endpoints::roll_back_vm(&self.name, snapshot);
         let mut refusal = String::new();
         let begun = self.wait(STEP, Subject::Unqueued, |api| {
-            match api.change::<Value>(&Method::POST, path, &()) {
+            match api.send(&rollback, &RollBackVm { volumes: None }) {
                 Err(error) if is_conflict(&error) => {
                     refusal = error.to_string();
                     Ok(None)
                 }
-                answer => answer.map(|_| Some(())),
+                answer => answer.map(Some),
             }
         })?;
         begun.ok_or(Stop(Outcome::Failed(Fault::RequestFails), refusal))
@@ -297,9 +297,9 @@ impl Journey<'_> {
 
     /// Waits for the end of a job.
     fn finish(&mut self, job: &JobView) -> Result<(), Stop> {
-        let (path, mut last) = (format!("/v1/jobs/{}", job.id), job.clone());
+        let mut last = job.clone();
         self.wait(STEP, Subject::Job(job), |api| {
-            last = api.get(&path)?;
+            last = api.get(&endpoints::get_job(&job.id))?;
             Ok(last.finished)
         })?;
         if last.state == TaskState::Done {
@@ -308,34 +308,33 @@ impl Journey<'_> {
         Err(Stop(Outcome::Failed(Fault::TargetFails), last.problems.pop().unwrap_or(last.detail)))
     }
 
-    /// Backs the VM up with a new mark, and returns the path of the backup.
-    fn backup(&mut self, target: &Target) -> Result<String, Stop> {
+    /// Backs the VM up with a new mark, and returns the ID of the backup.
+    fn backup(&mut self, target: &Target) -> Result<BackupId, Stop> {
         target.obstacle.map_or(Ok(()), Err)?;
         let is_ahead = |job: &JobView| is_before(job, &target.name, None);
         let is_free = self.wait(STEP, Subject::Target(&target.name), |api| {
-            Ok((!api.get::<JobList>("/v1/jobs")?.jobs.iter().any(is_ahead)).then_some(()))
+            Ok((!api.get(&endpoints::list_jobs())?.jobs.iter().any(is_ahead)).then_some(()))
         })?;
         is_free.ok_or(Reason::Busy)?;
         self.write()?;
-        let (path, request) =
-            (format!("/v1/targets/{}/backups", target.name), json!({ "vms": [self.name] }));
-        let job: JobView = self.api.change(&Method::POST, &path, &request)?;
+        let call = endpoints::create_backups(&target.name).with_json();
+        let job = self.api.call(&call, &json!({ "vms": [self.name] }))?;
         self.finish(&job)?;
         let backup = cleanup::backups(self.api, &target.name, &self.name)?.pop();
         let missing =
             || Stop(Outcome::Failed(Fault::TargetFails), "it does not list the backup".into());
-        Ok(backups::path(&target.name, &backup.ok_or_else(missing)?.id))
+        Ok(backup.ok_or_else(missing)?.id)
     }
 
     /// Restores a backup as a copy, and reads the mark there.
-    fn restore(&mut self, backup: &str) -> Result<(), Stop> {
+    fn restore(&mut self, target: &Target, backup: &BackupId) -> Result<(), Stop> {
         let copy = format!("{}{}", self.name, guest::COPY);
         // The copy from the target before.
         cleanup::delete(self.api, &copy)?;
         let name = Some(VmName::try_from(copy.clone()).map_err(anyhow::Error::from)?);
         let request = RestoreBackup { name, start: true, ..RestoreBackup::default() };
         let job: JobView =
-            self.api.change(&Method::POST, &format!("{backup}/restore"), &request)?;
+            self.api.call(&endpoints::restore_backup(&target.name, backup), &request)?;
         self.finish(&job)?;
         self.running(&copy)?;
         self.talk(&copy, guest::READ)
@@ -344,7 +343,7 @@ impl Journey<'_> {
 
 /// Sends a byte to the serial port of a VM, and returns the answer.
 fn exchange(api: &mut Api, name: &str, question: u8) -> Result<u8> {
-    let mut console = api.upgrade(&format!("/v1/vms/{name}/console"), CONSOLE)?;
+    let mut console = api.upgrade(&endpoints::connect_console(&name), CONSOLE)?;
     api.block_on(async {
         console.write_u8(question).await?;
         console.flush().await?;

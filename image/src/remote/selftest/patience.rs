@@ -12,7 +12,8 @@ use std::time::Duration;
 use anyhow::Result;
 use trilith_cluster::backups::api::JobList;
 use trilith_cluster::backups::jobs::{JobView, VERIFY};
-use trilith_cluster::vms::api::{VmList, VmView};
+use trilith_cluster::vms::api::{VmPage, VmView};
+use trilith_endpoints as endpoints;
 
 use super::is_interrupted;
 use crate::exit;
@@ -96,16 +97,16 @@ impl Patience {
 fn ahead(api: &mut Api, subject: Subject<'_>) -> Result<Vec<Ahead>> {
     let (target, own) = match subject {
         Subject::Unqueued => return Ok(Vec::new()),
-        Subject::Vm(name) => return Ok(before_move(&api.get::<VmList>("/v1/vms")?.vms, name)),
+        Subject::Vm(name) => return Ok(before_move(&api.get(&endpoints::list_vms())?.vms, name)),
         Subject::Job(job) => (job.target.as_str(), Some(job)),
         Subject::Target(name) => (name, None),
     };
-    let JobList { mut jobs } = api.get("/v1/jobs")?;
+    let JobList { mut jobs } = api.get(&endpoints::list_jobs())?;
     jobs.retain(|job| is_before(job, target, own));
     let mut found: Vec<Ahead> = jobs.iter().map(of_job).collect();
     // A backup postpones the VMs that roll back or move, and shows no progress of its own meanwhile.
     if jobs.iter().any(|job| job.detail.starts_with("waiting for VMs")) {
-        let VmList { vms } = api.get("/v1/vms")?;
+        let VmPage { vms, .. } = api.get(&endpoints::list_vms())?;
         found.extend(vms.iter().filter_map(|vm| of_move(vm).or_else(|| of_rollback(vm))));
     }
     Ok(found)

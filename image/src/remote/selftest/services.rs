@@ -3,12 +3,10 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use hyper::Method;
-use trilith_cluster::alerts::api::Deliveries;
-use trilith_cluster::backups::api::BackupList;
 use trilith_cluster::selftest::probes::{POWER, Power};
 use trilith_cluster::selftest::{Check, Fault, Line, Outcome, Reason, guest};
 use trilith_config::cluster_file::Node;
+use trilith_endpoints as endpoints;
 
 use super::nodes::{Access, ask};
 use super::report::Report;
@@ -77,7 +75,7 @@ pub(super) fn receivers(api: &mut Api, report: &mut Report) {
         return;
     }
     report.step("alert receivers");
-    let answer = api.change::<Deliveries>(&Method::POST, "/v1/alerts/test", &());
+    let answer = api.call(&endpoints::test_alerts(), &());
     for (number, name) in (1..).zip(&names) {
         let found = answer.as_ref().map(|all| all.results.iter().find(|it| it.receiver == *name));
         let (outcome, detail) = match found.map(|it| it.map(|delivery| delivery.error.clone())) {
@@ -93,11 +91,8 @@ pub(super) fn receivers(api: &mut Api, report: &mut Report) {
 
 /// The targets of the cluster file. Those of another installation are only read.
 pub(super) fn configured(api: &mut Api) -> Vec<Target> {
-    let known: serde_json::Value = api.get("/v1/targets").unwrap_or_default();
-    let is_foreign = |name: &str| {
-        let mut all = known["targets"].as_array().into_iter().flatten();
-        all.any(|it| it["name"] == name && it["foreign"] == true)
-    };
+    let known = api.get(&endpoints::list_targets()).map_or_default(|list| list.targets);
+    let is_foreign = |name: &str| known.iter().any(|it| it.name == name && it.foreign);
     let all = (1..).zip(api.config().into_iter().flat_map(|it| &it.settings.backups.targets));
     all.map(|(number, (name, target))| Target {
         number,
@@ -115,8 +110,8 @@ pub(super) fn targets(api: &mut Api, report: &mut Report) -> Vec<Target> {
     }
     for Target { number, name, obstacle } in &mut targets {
         report.step(&format!("backup target {name}"));
-        let path = format!("/v1/targets/{name}/backups?name={}", guest::LABEL);
-        let (outcome, detail) = match (!is_interrupted()).then(|| api.get::<BackupList>(&path)) {
+        let call = endpoints::list_backups(&name).query("name", guest::LABEL);
+        let (outcome, detail) = match (!is_interrupted()).then(|| api.get(&call)) {
             None => (Outcome::NotTested(Reason::Interrupted), String::new()),
             Some(Ok(_)) => (Outcome::Passed, String::new()),
             Some(Err(error)) if is_missing(&error) => {

@@ -5,9 +5,10 @@ use clap::{Args, value_parser};
 use hyper::body::Incoming;
 use trilith_cluster::vms::Image;
 use trilith_cluster::vms::api::{CaptureImage, CaptureNews};
+use trilith_endpoints as endpoints;
 use trilith_types::names::{BadValue, ImageName, SnapshotName, VmName};
 
-use super::{export, one, path, snapshots};
+use super::{export, one, snapshots};
 use crate::cluster::config;
 use crate::exit::Exit;
 use crate::progress::Progress;
@@ -49,7 +50,7 @@ pub(super) fn run(Options { name, new, disk, snapshot, json, reach }: &Options) 
         pool::warn(api);
         let progress = Progress::start();
         let request = CaptureImage { name: new.clone(), snapshot: snapshot.clone() };
-        let body = api.begin(&format!("{}/disks/{disk}/image", path(name)), &request)?;
+        let body = api.begin(&endpoints::capture_image(name, &disk), &request)?;
         let image = api.block_on(follow(body, progress))?;
         progress.step(&format!("the image {new} is complete"));
         if *json {

@@ -11,8 +11,8 @@ use tokio::select;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use trilith_cluster::vms::api::CONSOLE;
+use trilith_endpoints as endpoints;
 
-use super::path;
 use crate::exit::{self, Exit, ReaderGone};
 use crate::remote::api::Reach;
 use crate::terminal::RawKeys;
@@ -54,7 +54,7 @@ pub(super) fn run(options: &Options) -> Result<Exit> {
         Ok(api) => api,
         Err(exit) => return Ok(exit),
     };
-    let console = api.upgrade(&format!("{}/console", path(&name)), CONSOLE)?;
+    let console = api.upgrade(&endpoints::connect_console(&name), CONSOLE)?;
     exit::note(&format!("console of {name}; ctrl-] leaves, Enter shows a prompt"));
     let raw = RawKeys::begin().context("cannot change the terminal")?;
     let end = api.block_on(connect(console, typed()));

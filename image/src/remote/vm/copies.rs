@@ -2,15 +2,16 @@
 
 use anyhow::Result;
 use trilith_cluster::vms::api::VmView;
+use trilith_endpoints as endpoints;
 use trilith_types::names::VmName;
 
-use super::{path, text};
+use super::text;
 use crate::exit::{self, Exit};
 use crate::remote::api::Api;
 
 /// Prints a VM that was restored as a copy. The standard output has the job already.
 pub(crate) fn summarise(api: &mut Api, name: &VmName, origin: &str) -> Result<Exit> {
-    let vm: VmView = api.get(&path(name))?;
+    let vm: VmView = api.get(&endpoints::get_vm(name))?;
     eprint!("\n{}", text::full(&vm));
     for line in restored(&vm, origin) {
         exit::note(&line);

@@ -4,9 +4,9 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::Args;
-use hyper::Method;
 use trilith_cluster::vms::api::{CreateVms, SeedRequest, VmList, VmView};
 use trilith_cluster::vms::templates::TemplateOptions;
+use trilith_endpoints as endpoints;
 use trilith_types::names::{NodeName, SnapshotName, VmName};
 use trilith_types::vms::{Power, Spec};
 
@@ -14,7 +14,7 @@ use super::description::Description;
 use super::follow::{Goal, Outcome, follow};
 use super::keys::Keys;
 use super::settings::Settings;
-use super::{VMS, end, names, one, path, print, seed, snapshots, user_data};
+use super::{end, names, one, print, seed, snapshots, user_data};
 use crate::exit::{self, Exit};
 use crate::remote::api::{Api, Reach};
 use crate::remote::pool;
@@ -108,7 +108,7 @@ pub(super) fn clone(
 ) -> Result<Exit> {
     let Keys { plain: ssh_keys, for_user_data } = Keys::read(ssh_key)?;
     new.create(settings, (Some(from.clone()), snapshot.clone()), &for_user_data, |api, _, on| {
-        let VmView { spec: origin, .. } = api.get(&path(from))?;
+        let VmView { spec: origin, .. } = api.get(&endpoints::get_vm(from))?;
         let mut spec = Spec { protect: false, ..origin.clone() };
         spec.drop_identity_of(&origin);
         settings.apply(&mut spec, on)?;
@@ -160,8 +160,8 @@ impl New {
 
     fn send(&self, api: &mut Api, request: &CreateVms) -> Result<Exit> {
         pool::warn(api);
-        let path = format!("{VMS}{}", if self.plan { "?plan=true" } else { "" });
-        let VmList { vms } = api.change(&Method::POST, &path, request)?;
+        let call = endpoints::create_vms().plan_if(self.plan);
+        let VmList { vms } = api.call(&call, request)?;
         for line in vms.iter().flat_map(super::copies::balancers) {
             exit::note(&line);
         }

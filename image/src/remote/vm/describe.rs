@@ -3,6 +3,7 @@
 use anyhow::Result;
 use serde_json::{Value, json};
 use trilith_cluster::vms::api::{VmView, spec_patch};
+use trilith_endpoints as endpoints;
 use trilith_types::vms::Spec;
 
 use crate::remote::api::{Api, Refusal};
@@ -11,9 +12,9 @@ use crate::remote::api::{Api, Refusal};
 const NO_MERGE: &str = "invalid type: null";
 
 /// Replaces the description of a VM, unless the VM has changed since it was read.
-pub(crate) fn describe(api: &mut Api, vm: &VmView, new: &Spec, query: &str) -> Result<VmView> {
-    let path = super::path(&vm.name) + query;
-    send(&vm.spec, new, |body| api.change_version(&path, &vm.version, body))
+pub(crate) fn describe(api: &mut Api, vm: &VmView, new: &Spec, is_plan: bool) -> Result<VmView> {
+    let call = endpoints::change_vm(&vm.name).plan_if(is_plan).with_json();
+    send(&vm.spec, new, |body| api.call_at_version(&call, &vm.version, body))
 }
 
 /// Sends a merge patch. During a rollout, the node that gets it may need the whole description instead.

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use anyhow::{Result, bail, ensure};
 use clap::Args;
-use trilith_cluster::vms::Image;
-use trilith_cluster::vms::templates::{Template, TemplateOptions};
+use trilith_cluster::vms::templates::TemplateOptions;
+use trilith_endpoints as endpoints;
 use trilith_types::names::NetName;
 use trilith_types::names::{ImageName, NodeName, SshKey, TemplateName};
 use trilith_types::vms::{Disk, Nic, Spec, UPSTREAM};
@@ -76,7 +76,7 @@ impl Description {
         keys: Vec<SshKey>,
     ) -> Result<TemplateOptions> {
         let TemplateOptions { mut spec, ssh_keys } = match &self.template {
-            Some(name) => api.get::<Template>(&template::path(name))?.options,
+            Some(name) => api.get(&endpoints::get_template(name))?.options,
             None => TemplateOptions {
                 spec: Spec { nics: vec![Nic::new(UPSTREAM)], ..Spec::new(CPUS, MEMORY) },
                 ssh_keys: Vec::new(),
@@ -121,7 +121,7 @@ impl Description {
 
 /// The size of an image in bytes.
 fn image_size(api: &mut Api, name: &ImageName) -> Result<u64> {
-    match api.get::<Image>(&format!("/v1/images/{name}")) {
+    match api.get(&endpoints::get_image(&name)) {
         Err(error) if is_missing(&error) => {
             bail!("there is no image {name}: `trilith image add {name} FILE` adds it")
         }

@@ -2,13 +2,12 @@
 
 use anyhow::{Context as _, Result};
 use clap::Args;
-use hyper::Method;
-use serde_json::json;
-use trilith_cluster::vms::api::VmView;
-use trilith_cluster::vms::changes::disks::Fate;
+use trilith_cluster::vms::api::TrashVm;
+use trilith_cluster::vms::changes::disks::{DetachDisk, Fate, MoveDisk};
+use trilith_endpoints as endpoints;
 use trilith_types::names::{BadValue, Period, VmName, VolumeName};
 
-use super::{one, path};
+use super::one;
 use crate::exit::{self, Exit};
 use crate::remote::show::Output;
 use crate::remote::task;
@@ -97,14 +96,20 @@ pub(super) fn remove(RemoveOptions { which, keep, yes }: &RemoveOptions) -> Resu
 impl OneDisk {
     fn send(&self, fate: &Fate, waits: bool) -> Result<Exit> {
         let Self { name, disk, output } = self;
-        let (verb, body) = match fate {
-            Fate::Pool(pool) => ("move", json!({"pool": pool})),
-            Fate::Volume(volume) => ("detach", json!({"volume": volume})),
-            Fate::Trash(keep) => ("trash", json!({"keep": keep})),
-        };
         output.reach.with(|api| {
-            let path = format!("{}/disks/{disk}/{verb}", path(name));
-            api.change::<VmView>(&Method::POST, &path, &body)?;
+            let sent = match fate {
+                Fate::Pool(pool) => {
+                    api.send(&endpoints::move_disk(name, disk), &MoveDisk { pool: pool.clone() })
+                }
+                Fate::Volume(volume) => api.send(
+                    &endpoints::detach_disk(name, disk),
+                    &DetachDisk { volume: volume.clone() },
+                ),
+                Fate::Trash(keep) => {
+                    api.send(&endpoints::trash_disk(name, disk), &TrashVm { keep: *keep })
+                }
+            };
+            sent?;
             task::follow(api, (name, &fate.action(name.as_str(), *disk)), waits, output.json)
         })
     }

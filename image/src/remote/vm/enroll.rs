@@ -2,8 +2,8 @@
 
 use anyhow::Result;
 use clap::Args;
-use serde_json::json;
 use trilith_cluster::vms::api::VmView;
+use trilith_endpoints as endpoints;
 use trilith_types::vms::{Firmware, Spec};
 
 use super::follow::Goal;
@@ -24,7 +24,7 @@ pub(crate) struct Options {
 pub(super) fn run(Options { several, yes }: &Options) -> Result<Exit> {
     several.carry_out(|api, vms| {
         confirm(&vms, *yes)?;
-        let vms = post(api, &vms, "enroll", &json!({}))?;
+        let vms = post(api, &vms, endpoints::enroll_vm, &())?;
         several.finish(api, vms, Goal::Changed)
     })
 }

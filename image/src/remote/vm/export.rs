@@ -12,12 +12,13 @@ use jiff::Timestamp;
 use tokio::time::timeout;
 use trilith_cluster::vms::api::{ViewState, VmView};
 use trilith_cluster::vms::snapshots::NewSnapshot;
+use trilith_endpoints::{self as endpoints, Call, content};
 use trilith_protocol::volumes::extents::{self, HEADER};
 use trilith_protocol::volumes::snapshots::Snapshot;
 use trilith_types::names::{SnapshotName, VmName};
 use trilith_types::vms::volumes;
 
-use super::{one, path, snapshots};
+use super::{one, snapshots};
 use crate::exec;
 use crate::exit::{self, Exit};
 use crate::output::large::{Large, interruptible};
@@ -74,9 +75,9 @@ pub(super) fn run(options: &Options) -> Result<Exit> {
     let Options { name, disk, all_disks, snapshot, target } = options;
     let format = target.checked_format()?;
     target.reach.with(|api| {
-        let vm: VmView = api.get(&path(name))?;
+        let vm: VmView = api.get(&endpoints::get_vm(name))?;
         if vm.state == ViewState::Off && snapshot.is_none() && !all_disks {
-            let source = format!("{}/disks/{disk}", path(name));
+            let source = endpoints::export_disk(name, disk);
             return save(api, &[(source, target.output.clone())], format);
         }
         if let Some(snapshot) = snapshot {
@@ -86,7 +87,7 @@ pub(super) fn run(options: &Options) -> Result<Exit> {
         let own = snapshots::name(&format!("export-{}", Timestamp::now().as_millisecond()))?;
         let taken = snapshots::taken(api, name, &NewSnapshot { name: own, temporary: true })?;
         let saved = save(api, &options.files(&vm, &taken), format);
-        if api.delete(&format!("{}/{}", snapshots::all(name), taken.name)).is_err() {
+        if api.run(&endpoints::delete_snapshot(name, &taken.name)).is_err() {
             exit::note("the cluster deletes the temporary snapshot by itself");
         }
         saved
@@ -94,10 +95,10 @@ pub(super) fn run(options: &Options) -> Result<Exit> {
 }
 
 impl Options {
-    /// The path in the API and the file for each disk that is copied from a snapshot.
-    fn files(&self, vm: &VmView, snapshot: &Snapshot) -> Vec<(String, PathBuf)> {
+    /// The download and the file for each disk that is copied from a snapshot.
+    fn files(&self, vm: &VmView, snapshot: &Snapshot) -> Vec<(Download, PathBuf)> {
         let source =
-            |disk: usize| format!("{}/disks/{disk}?snapshot={}", path(&vm.name), snapshot.name);
+            |disk: usize| endpoints::export_disk(&vm.name, &disk).query("snapshot", &snapshot.name);
         let output = &self.target.output;
         if !self.all_disks {
             return vec![(source(self.disk.into()), output.clone())];
@@ -133,18 +134,21 @@ impl Target {
     }
 }
 
-/// Copies the raw content at a path of the API to a file.
-pub(crate) fn copy(path: &str, target: &Target) -> Result<Exit> {
+/// A call for the raw content of a disk.
+type Download = Call<(), content::File>;
+
+/// Copies the raw content of a disk to a file.
+pub(crate) fn copy(source: Download, target: &Target) -> Result<Exit> {
     let format = target.checked_format()?;
-    target.reach.with(|api| save(api, &[(path.to_owned(), target.output.clone())], format))
+    target.reach.with(|api| save(api, &[(source, target.output.clone())], format))
 }
 
-/// Copies paths of the API to files. All are received first, because a temporary snapshot stays only while it is read.
-fn save(api: &mut Api, files: &[(String, PathBuf)], format: &str) -> Result<Exit> {
+/// Copies disks to files. All are received first, because a temporary snapshot stays only while it is read.
+fn save(api: &mut Api, files: &[(Download, PathBuf)], format: &str) -> Result<Exit> {
     let (progress, mut received) = (Progress::start(), Vec::new());
     files.iter().try_for_each(|(_, output)| Large::begin(output).map(drop))?;
-    for (path, output) in files {
-        let (size, body) = api.download(path)?;
+    for (source, output) in files {
+        let (size, body) = api.download(source)?;
         let raw = api.block_on(interruptible(async {
             match size {
                 Some(size) => receive_sparse(body, size, output, progress).await,

@@ -6,8 +6,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use trilith_cluster::vms::api::{ViewState, VmView};
+use trilith_endpoints as endpoints;
 
-use super::{path, text};
+use super::text;
 use crate::progress::Progress;
 use crate::remote::api::{Api, is_missing};
 
@@ -101,11 +102,11 @@ fn limit(vm: &VmView, goal: Goal) -> Option<Duration> {
 
 /// Waits a moment for another state. Returns `None` if the VM is gone.
 fn news(api: &mut Api, vm: &VmView, goal: Goal) -> Result<Option<VmView>> {
-    let path = format!("{}?wait={HELD}&version={}", path(&vm.name), vm.version);
-    let mut answer = api.get::<VmView>(&path);
+    let call = endpoints::get_vm(&vm.name).query("wait", &HELD).query("version", &vm.version);
+    let mut answer = api.get(&call);
     if goal != Goal::Gone && answer.as_ref().is_err_and(is_missing) {
         sleep(LEARNS);
-        answer = api.get(&path);
+        answer = api.get(&call);
     }
     match answer {
         Err(error) if is_missing(&error) => Ok(None),

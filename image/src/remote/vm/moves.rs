@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use clap::Args;
 use clap::builder::TypedValueParser as _;
-use hyper::Method;
 use trilith_cluster::vms::api::{MoveVm, VmList, VmView};
 use trilith_cluster::vms::moves::Fallback;
 use trilith_cluster::vms::placement::balance::automatic::Balancing;
+use trilith_endpoints as endpoints;
 use trilith_types::names::{NodeName, VmId};
 
 use super::follow::{Goal, Outcome, follow};
-use super::{Several, end, path, text};
+use super::{Several, end, text};
 use crate::cluster::config;
 use crate::exit::{self, Exit};
 use crate::remote::api::{Api, Refusal};
@@ -73,9 +73,9 @@ pub(super) fn balance(options: &BalanceOptions) -> Result<Exit> {
     let BalanceOptions { plan, suggestions, output } = options;
     output.reach.with(|api| {
         if *suggestions {
-            return show::print(&api.get::<Balancing>("/v1/balance")?, output.json, suggested);
+            return show::print(&api.get(&endpoints::get_balancing())?, output.json, suggested);
         }
-        let VmList { vms } = api.change(&Method::POST, &format!("/v1/balance?plan={plan}"), &())?;
+        let VmList { vms } = api.call(&endpoints::balance_vms().plan_if(*plan), &())?;
         if *plan || vms.is_empty() {
             return show_plan(&vms, output.json).map(|()| Exit::Ok);
         }
@@ -108,11 +108,9 @@ impl Options {
             Err(reason) => return Ok(exit::usage(&reason)),
         };
         let request = MoveVm { to, fallback: on_failure.fallback };
-        let query = if *plan { "?plan=true" } else { "" };
         let (mut moving, mut refused) = (Vec::new(), Vec::new());
         for vm in vms {
-            let path = format!("{}/move{query}", path(&vm.name));
-            match api.change(&Method::POST, &path, &request) {
+            match api.call(&endpoints::move_vm(&vm.name).plan_if(*plan), &request) {
                 Ok(vm) => moving.push(vm),
                 Err(error) if error.is::<Refusal>() => refused.push(error.to_string()),
                 Err(error) => return Err(error),

@@ -10,9 +10,10 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, co
 use tokio::net::TcpListener;
 use tokio::time::sleep;
 use trilith_cluster::vms::api::SCREEN;
+use trilith_endpoints as endpoints;
 use trilith_types::names::VmName;
 
-use super::{one, path};
+use super::one;
 use crate::cluster::config;
 use crate::exit::{self, Exit};
 use crate::remote::api::Reach;
@@ -52,7 +53,7 @@ pub(crate) struct Vm {
 /// Runs `trilith vm screen`.
 pub(super) fn show(Options { vm: Vm { name, reach }, port }: &Options) -> Result<Exit> {
     reach.with(|api| {
-        let mut screen = api.upgrade(&format!("{}/screen", path(name)), SCREEN)?;
+        let mut screen = api.upgrade(&endpoints::connect_screen(name), SCREEN)?;
         api.block_on(async {
             let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port.unwrap_or(0))).await;
             let listener = listener.context("cannot listen on this port: choose another one")?;
@@ -80,7 +81,7 @@ pub(super) fn paste(Vm { name, reach }: &Vm) -> Result<Exit> {
     );
     let keys = keys(&text)?;
     reach.with(|api| {
-        let screen = api.upgrade(&format!("{}/screen", path(name)), SCREEN)?;
+        let screen = api.upgrade(&endpoints::connect_screen(name), SCREEN)?;
         api.block_on(press(screen, &keys)).context("the text may be incomplete")?;
         Ok(Exit::Ok)
     })

@@ -4,15 +4,15 @@ use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
 use clap::Args;
-use hyper::Method;
 use trilith_cluster::vms::api::VmView;
 use trilith_cluster::vms::seed::change::ChangeSeed;
+use trilith_endpoints as endpoints;
 use trilith_types::names::VmName;
 use trilith_types::vms::Spec;
 use trilith_types::vms::hardware::Bus;
 
 use super::keys::Keys;
-use super::{one, path, print, user_data};
+use super::{one, print, user_data};
 use crate::exit::{self, Exit};
 use crate::remote::api::Reach;
 use crate::terminal::agree;
@@ -66,8 +66,7 @@ pub(super) fn run(options: &Options) -> Result<Exit> {
     );
     agree(options.yes || change.user_data.is_none(), &again)?;
     options.reach.with(|api| {
-        let vm: VmView =
-            api.change(&Method::PATCH, &format!("{}/seed", path(&options.name)), &change)?;
+        let vm: VmView = api.call(&endpoints::change_seed(&options.name), &change)?;
         exit::note("cloud-init applies the change at the next boot");
         if let Some(text) = warning(&vm.spec) {
             exit::note(text);

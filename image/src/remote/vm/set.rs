@@ -2,9 +2,9 @@
 
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
-use hyper::Method;
 use trilith_cluster::vms::api::check::needs_stop;
 use trilith_cluster::vms::api::{ChangeVm, ViewState, VmView};
+use trilith_endpoints as endpoints;
 use trilith_types::names::{ByteSize, LabelKey, NodeName};
 use trilith_types::vms::{Disk, Nic, Spec};
 
@@ -12,7 +12,7 @@ use super::describe::describe;
 use super::follow::{Goal, Outcome, follow};
 use super::settings::board::LVM_WARNING;
 use super::settings::{Settings, cards_like, disk, disks_like, key};
-use super::{Several, ShowOptions, end, enroll, one, path, print};
+use super::{Several, ShowOptions, end, enroll, one, print};
 use crate::exit::{self, Exit};
 use crate::remote::api::{Api, is_outdated};
 use crate::terminal::agree;
@@ -103,7 +103,7 @@ pub(super) fn rename(options: &RenameOptions) -> Result<Exit> {
         Err(exit) => return Ok(exit),
     };
     let change = ChangeVm { name: Some(new), ..ChangeVm::default() };
-    let vm: VmView = api.change(&Method::PATCH, &path(&old), &change)?;
+    let vm: VmView = api.call(&endpoints::change_vm(&old), &change)?;
     print(&[vm], *json)
 }
 
@@ -184,8 +184,8 @@ impl Options {
     /// Replaces the description of a VM. If others change it at the same time, their changes stay.
     fn replace(&self, api: &mut Api, mut vm: VmView, on: &[NodeName]) -> Result<VmView> {
         for _ in 0..TRIES {
-            match describe(api, &vm, &self.edit(&vm, on)?, "") {
-                Err(error) if is_outdated(&error) => vm = api.get(&path(&vm.name))?,
+            match describe(api, &vm, &self.edit(&vm, on)?, false) {
+                Err(error) if is_outdated(&error) => vm = api.get(&endpoints::get_vm(&vm.name))?,
                 answer => return answer,
             }
         }

@@ -4,19 +4,19 @@ use std::collections::BTreeMap;
 
 use anyhow::{Result, bail};
 use clap::{Args, ValueEnum};
-use hyper::Method;
 use jiff::Timestamp;
 use trilith_cluster::usage::ConsumerKind;
 use trilith_cluster::vms::api::{ViewState, VmView};
 use trilith_cluster::vms::snapshots::attached::{RollBackVm, VolumeChoice};
 use trilith_cluster::vms::snapshots::{NewSnapshot, SnapshotList};
-use trilith_cluster::vms::volume::{VolumeList, VolumeView};
+use trilith_cluster::vms::volume::VolumeView;
+use trilith_endpoints as endpoints;
 use trilith_protocol::volumes::snapshots::{Freeze, Snapshot};
 use trilith_types::names::{BadValue, SnapshotName, VmName, size};
 use trilith_types::vms::volumes::SEPARATE;
 
 use super::follow::{Goal, Outcome, follow};
-use super::{ShowOptions, end, one, path};
+use super::{ShowOptions, end, one};
 use crate::cluster::config;
 use crate::exit::{self, Exit};
 use crate::remote::api::{Api, Refusal, time};
@@ -87,7 +87,7 @@ pub(super) fn take(options: &TakeOptions) -> Result<Exit> {
 /// Takes a snapshot, and waits until it exists.
 pub(super) fn taken(api: &mut Api, vm: &VmName, request: &NewSnapshot) -> Result<Snapshot> {
     let action = format!("take snapshot {} of {vm}", request.name);
-    match api.change(&Method::POST, &all(vm), request) {
+    match api.call(&endpoints::take_snapshot(vm), request) {
         // A freeze can take longer than the API waits.
         Err(error) if is_internal(&error) && task::complete(api, vm.as_str(), &action)? => {
             find(api, vm, &request.name)
@@ -103,11 +103,11 @@ fn is_internal(error: &anyhow::Error) -> bool {
 /// Runs `trilith vm snapshots`.
 pub(super) fn list(options: &ShowOptions) -> Result<Exit> {
     with(options, |api, vm| {
-        let SnapshotList { snapshots } = api.get(&all(vm))?;
+        let SnapshotList { snapshots } = api.get(&endpoints::list_snapshots(vm))?;
         if options.json {
             return print(&snapshots, true);
         }
-        let (usage, view) = (pool::usage(api), api.get::<VmView>(&path(vm))?);
+        let (usage, view) = (pool::usage(api), api.get(&endpoints::get_vm(vm))?);
         let used = usage.find(ConsumerKind::Vm, view.id.as_str()).map(|it| &it.snapshots);
         config::print(&text(&snapshots, used))?;
         Ok(Exit::Ok)
@@ -118,7 +118,7 @@ pub(super) fn list(options: &ShowOptions) -> Result<Exit> {
 pub(super) fn roll_back(options: &RollbackOptions) -> Result<Exit> {
     let RollbackOptions { vm, snapshot, volumes, yes } = options;
     with(vm, |api, name| {
-        let now: VmView = api.get(&path(name))?;
+        let now: VmView = api.get(&endpoints::get_vm(name))?;
         // While its disks are being prepared, the API decides.
         if !matches!(now.state, ViewState::Off | ViewState::Preparing) {
             bail!("{name} is not off: stop it with `trilith vm stop {name}`");
@@ -127,7 +127,7 @@ pub(super) fn roll_back(options: &RollbackOptions) -> Result<Exit> {
         let all_volumes = if now.volumes.is_empty() && !found.has_volumes() {
             Vec::new()
         } else {
-            api.get::<VolumeList>("/v1/volumes")?.volumes
+            api.get(&endpoints::list_volumes())?.volumes
         };
         let fates = match fates(&now, &found, &all_volumes, *volumes) {
             Ok(fates) => fates,
@@ -144,12 +144,12 @@ pub(super) fn roll_back(options: &RollbackOptions) -> Result<Exit> {
                 return Ok(Exit::Failed);
             }
         }
-        let path = format!("{}/{snapshot}/rollback", all(name));
         let volumes = volumes.map(|it| match it {
             Volumes::Rollback => VolumeChoice::Rollback,
             Volumes::Keep => VolumeChoice::Keep,
         });
-        let begun: VmView = api.change(&Method::POST, &path, &RollBackVm { volumes })?;
+        let begun: VmView =
+            api.call(&endpoints::roll_back_vm(name, &snapshot), &RollBackVm { volumes })?;
         let Outcome { vms, failed } = follow(api, vec![begun], Goal::Off)?;
         end(vms, &failed, vm.json)
     })
@@ -164,7 +164,7 @@ pub(super) fn delete(options: &DeleteOptions) -> Result<Exit> {
             exit::note("nothing is deleted");
             return Ok(Exit::Failed);
         }
-        api.delete(&format!("{}/{snapshot}", all(name)))?;
+        api.run(&endpoints::delete_snapshot(name, &snapshot))?;
         if vm.json { print(&[found], true) } else { Ok(Exit::Ok) }
     })
 }
@@ -185,7 +185,7 @@ fn with(
 }
 
 pub(super) fn find(api: &mut Api, vm: &VmName, name: &SnapshotName) -> Result<Snapshot> {
-    let SnapshotList { snapshots } = api.get(&all(vm))?;
+    let SnapshotList { snapshots } = api.get(&endpoints::list_snapshots(vm))?;
     match snapshots.into_iter().find(|snapshot| snapshot.name == *name) {
         Some(found) => Ok(found),
         None => bail!("{vm} has no snapshot {name}; `trilith vm snapshots {vm}` shows all"),
@@ -269,11 +269,6 @@ fn fates(
 /// Returns the number of disks in a snapshot.
 fn disks(snapshot: &Snapshot) -> usize {
     snapshot.volumes.iter().filter(|volume| volume.starts_with("disk")).count()
-}
-
-/// The path of all snapshots of a VM in the API.
-pub(super) fn all(vm: &VmName) -> String {
-    format!("{}/snapshots", path(vm))
 }
 
 /// Returns the present time in UTC as the name of a snapshot.

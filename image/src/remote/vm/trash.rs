@@ -2,23 +2,20 @@
 
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
-use hyper::Method;
 use trilith_cluster::vms::PURGED;
 use trilith_cluster::vms::api::check::protected;
 use trilith_cluster::vms::api::{RestoreVm, TrashVm, ViewState, VmList, VmView};
+use trilith_endpoints as endpoints;
 use trilith_types::names::{Period, VmName};
 
 use super::follow::{Goal, Outcome, follow};
-use super::{Several, end, names, one, path, text};
+use super::{Several, end, names, one, text};
 use crate::exit::{self, Exit};
 use crate::remote::api::time;
 use crate::remote::apply::lost_keys;
 use crate::remote::show::{self, Output};
 use crate::remote::token::period;
 use crate::terminal::confirmed;
-
-/// The path of the trash in the API.
-const PATH: &str = "/v1/trash";
 
 /// Delete VMs with their disks.
 ///
@@ -84,10 +81,9 @@ pub(super) fn delete(DeleteOptions { several, keep, purge, yes }: &DeleteOptions
         }
         for vm in vms.iter().filter(|vm| vm.state != ViewState::Deleting) {
             if is_kept {
-                let path = format!("{}/trash", path(&vm.name));
-                api.change::<VmView>(&Method::POST, &path, &TrashVm { keep })?;
+                api.call(&endpoints::trash_vm(&vm.name), &TrashVm { keep })?;
             } else {
-                api.delete(&path(&vm.name))?;
+                api.run(&endpoints::delete_vm(&vm.name))?;
             }
         }
         let Outcome { vms, failed } = if several.detach {
@@ -131,9 +127,9 @@ fn agreed(vms: &[VmView], is_kept: bool) -> Result<bool> {
 
 /// Runs `trilith vm trash`.
 pub(super) fn list(output: &Output) -> Result<Exit> {
-    output
-        .reach
-        .with(|api| show::print(api.get::<VmList>(PATH)?.vms.as_slice(), output.json, table))
+    output.reach.with(|api| {
+        show::print(api.get(&endpoints::list_trash())?.vms.as_slice(), output.json, table)
+    })
 }
 
 fn table(vms: &[VmView]) -> String {
@@ -148,8 +144,8 @@ fn table(vms: &[VmView]) -> String {
 /// Runs `trilith vm undelete`.
 pub(super) fn undelete(UndeleteOptions { name, new, output }: &UndeleteOptions) -> Result<Exit> {
     output.reach.with(|api| {
-        let path = format!("{PATH}/{}/restore", find(&api.get::<VmList>(PATH)?.vms, name)?.id);
-        let vm = api.change(&Method::POST, &path, &RestoreVm { name: new.clone() })?;
+        let call = endpoints::restore_vm(&find(&api.get(&endpoints::list_trash())?.vms, name)?.id);
+        let vm = api.call(&call, &RestoreVm { name: new.clone() })?;
         let Outcome { vms, failed } = follow(api, vec![vm], Goal::Off)?;
         for vm in &vms {
             lost_keys::replace_in_restored(api, vm.name.as_str())?;
@@ -166,7 +162,7 @@ pub(super) fn purge(PurgeOptions { names, all, yes, output }: &PurgeOptions) -> 
         Err(reason) => return Ok(exit::usage(&reason)),
     };
     output.reach.with(|api| {
-        let VmList { mut vms } = api.get(PATH)?;
+        let VmList { mut vms } = api.get(&endpoints::list_trash())?;
         if !all {
             vms = names.iter().map(|name| find(&vms, name.as_str())).collect::<Result<_>>()?;
         }
@@ -174,7 +170,7 @@ pub(super) fn purge(PurgeOptions { names, all, yes, output }: &PurgeOptions) -> 
             return Ok(Exit::Failed);
         }
         for vm in vms.iter_mut().filter(|vm| vm.kept_until != Some(PURGED)) {
-            *vm = api.change(&Method::DELETE, &format!("{PATH}/{}", vm.id), &())?;
+            *vm = api.call(&endpoints::purge_vm(&vm.id), &())?;
         }
         show::print(vms.as_slice(), output.json, table)
     })

@@ -2,12 +2,12 @@
 
 use anyhow::{Context as _, Result};
 use clap::Args;
-use hyper::Method;
 use trilith_cluster::usage::Usage;
-use trilith_cluster::vms::volume::{CreateVolume, VolumeState, VolumeView};
+use trilith_cluster::vms::volume::{CreateVolume, VolumeState};
+use trilith_endpoints as endpoints;
 use trilith_types::names::{ByteSize, ImageName, VolumeName};
 
-use super::{One, VOLUMES, list, name, path};
+use super::{One, list, name};
 use crate::exit::{self, Exit};
 use crate::progress::Progress;
 use crate::remote::image::{Digest, DiskFile};
@@ -87,13 +87,13 @@ pub(super) fn import(ImportOptions { one, file, pool }: &ImportOptions) -> Resul
         let (name, size) = (one.name.clone(), Some(1 << 20));
         let request =
             CreateVolume { name, size, pool: pool.clone(), from: None, image: None, file: None };
-        let earlier = api.get::<VolumeView>(&path(&one.name));
+        let earlier = api.get(&endpoints::get_volume(&one.name));
         if !earlier.is_ok_and(|it| it.state == VolumeState::Incomplete) {
-            api.change::<VolumeView>(&Method::POST, &format!("{VOLUMES}?plan=true"), &request)?;
+            api.call(&endpoints::create_volume().plan(), &request)?;
         }
         let headers = pool.iter().map(|pool| ("trilith-pool", pool.clone())).collect();
-        let path = format!("{}/content", path(&one.name));
-        file.send::<VolumeView>(api, (&path, headers), Digest::Extents, Progress::start()).map(drop)
+        let call = endpoints::import_volume(&one.name);
+        file.send(api, (&call, headers), Digest::Extents, Progress::start()).map(drop)
     })
 }
 
@@ -116,11 +116,11 @@ impl New {
         self.output.reach.with(|api| {
             pool::warn(api);
             for request in &requests {
-                api.change::<VolumeView>(&Method::POST, &format!("{VOLUMES}?plan=true"), request)?;
+                api.call(&endpoints::create_volume().plan(), request)?;
             }
             let (progress, mut created) = (Progress::start(), Vec::new());
             for request @ CreateVolume { name, .. } in &requests {
-                let answer = api.change(&Method::POST, VOLUMES, request);
+                let answer = api.call(&endpoints::create_volume(), request);
                 created.push(answer.with_context(|| format!("cannot create {name}"))?);
                 progress.step(&format!("{name} is ready"));
             }

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
-use hyper::Method;
 use trilith_cluster::usage::Usage;
 use trilith_cluster::vms::api::TrashVm;
 use trilith_cluster::vms::volume::{VolumeList, VolumeView};
+use trilith_endpoints as endpoints;
 use trilith_types::names::{Period, VolumeName};
 
-use super::{VOLUMES, list, path};
+use super::list;
 use crate::exit::{self, Exit};
 use crate::progress::Progress;
 use crate::remote::api::Api;
@@ -53,21 +53,25 @@ pub(super) fn run(Options { names, keep, purge, yes, output }: &Options) -> Resu
         Ok(names) => names,
         Err(reason) => return Ok(exit::usage(&reason)),
     };
-    let (method, verb) = if *purge { (Method::DELETE, "") } else { (Method::POST, "/trash") };
-    let all = |api: &mut Api, query: &str| -> Result<Vec<VolumeView>> {
-        let one =
-            |name| api.change(&method, &format!("{}{verb}{query}", path(name)), &TrashVm { keep });
+    let all = |api: &mut Api, is_plan: bool| -> Result<Vec<VolumeView>> {
+        let one = |name: &VolumeName| {
+            if *purge {
+                api.call(&endpoints::delete_volume(name).plan_if(is_plan), &())
+            } else {
+                api.call(&endpoints::trash_volume(name).plan_if(is_plan), &TrashVm { keep })
+            }
+        };
         names.iter().map(one).collect()
     };
     output.reach.with(|api| {
         // If the API refuses one of them, none is deleted.
-        all(api, "?plan=true")?;
+        all(api, true)?;
         let question = format!("The data of {} will be lost for good.", super::joined(&names));
         if *purge && !yes && !confirmed(&question)? {
             exit::note("nothing is deleted");
             return Ok(Exit::Failed);
         }
-        let deleted = all(api, "")?;
+        let deleted = all(api, false)?;
         if *purge {
             wait(api, &deleted)?;
         }
@@ -82,7 +86,7 @@ fn wait(api: &mut Api, deleted: &[VolumeView]) -> Result<()> {
     let (progress, mut left) = (Progress::start(), deleted.to_vec());
     while !left.is_empty() {
         sleep(AGAIN);
-        let VolumeList { volumes } = api.get(VOLUMES)?;
+        let VolumeList { volumes } = api.get(&endpoints::list_volumes())?;
         let now = |old: &VolumeView| volumes.iter().find(|it| it.id == old.id);
         for gone in left.extract_if(.., |old| now(old).is_none()) {
             progress.step(&format!("{} is removed", gone.name));
@@ -98,5 +102,5 @@ fn wait(api: &mut Api, deleted: &[VolumeView]) -> Result<()> {
 
 /// Takes a volume out of the trash.
 pub(super) fn restore(api: &mut Api, name: &VolumeName) -> Result<()> {
-    api.change::<VolumeView>(&Method::POST, &format!("{}/restore", path(name)), &()).map(drop)
+    api.call(&endpoints::restore_volume(name), &()).map(drop)
 }

@@ -3,17 +3,18 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
-use hyper::Method;
 use trilith_cluster::vms::api::{MoveVm, NodeList, VmView};
 use trilith_cluster::vms::moves::Fallback;
+use trilith_endpoints as endpoints;
 use trilith_node::libvirt::Libvirt;
+use trilith_types::names::VmName;
 use trilith_types::subject::Subject as _;
 
 use crate::exit::Exit;
 use crate::progress::Progress;
 use crate::remote::api::{Api, Refusal};
 use crate::remote::apply::{Change, until};
-use crate::remote::vm::{moves, path};
+use crate::remote::vm::moves;
 
 impl Change<'_> {
     /// Moves these VMs, one after the other, so that one free place is enough. Fails if any of them remains.
@@ -25,7 +26,7 @@ impl Change<'_> {
         let mut api = Api::new(self.cluster.clone(), self.operator.clone())?;
         let stuck = unmoved(names, |name, number, count| {
             until(progress, "the nodes take VMs", || {
-                let NodeList { nodes, .. } = api.get("/v1/nodes")?;
+                let NodeList { nodes, .. } = api.get(&endpoints::list_nodes())?;
                 let ready = nodes.iter().filter(|it| it.online && it.room.is_some()).count();
                 ensure!(ready >= self.present.len(), "see `trilith status`");
                 Ok(())
@@ -78,10 +79,10 @@ fn unmoved(
 
 /// Moves one VM to any other node. Prints the reason if it stays.
 fn has_moved(api: &mut Api, name: &str, progress: &Progress) -> Result<bool> {
-    let Ok(name) = name.to_owned().try_into() else { return Ok(false) };
+    let Ok(name) = VmName::try_from(name.to_owned()) else { return Ok(false) };
     let request = MoveVm { to: None, fallback: Fallback::Stay };
     let moving: Result<VmView> = until(progress, "a coordinator takes the move", || {
-        match api.change(&Method::POST, &format!("{}/move", path(&name)), &request) {
+        match api.call(&endpoints::move_vm(&name), &request) {
             Err(error) if !error.is::<Refusal>() => Err(error),
             answer => Ok(answer),
         }

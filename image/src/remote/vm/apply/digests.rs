@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
-use hyper::{Method, StatusCode};
+use hyper::StatusCode;
 use serde_json::json;
 use trilith_cluster::vms::seed::change::ChangeSeed;
-use trilith_cluster::vms::seed::digest::{PATH, PLAIN, SeedDigests};
+use trilith_cluster::vms::seed::digest::{PLAIN, SeedDigests};
+use trilith_endpoints as endpoints;
 use trilith_types::names::LabelValue;
 
 use super::read::Wanted;
@@ -15,7 +16,7 @@ use crate::remote::api::{Api, has_code, is_missing};
 
 /// Gives the VMs of a file their keyed digests, with at most one request.
 pub(super) fn fetch(api: &mut Api, wanted: &mut Wanted) -> Result<()> {
-    match assign(wanted, |request| api.change(&Method::POST, PATH, request)) {
+    match assign(wanted, |request| api.call(&endpoints::key_seed_digests(), request)) {
         Err(error) if has_code(&error, StatusCode::FORBIDDEN) => {
             exit::note("the settings for cloud-init are not compared: that needs the role admin");
             Ok(())

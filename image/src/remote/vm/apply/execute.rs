@@ -5,12 +5,12 @@ use std::fs::File;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use hyper::Method;
-use serde_json::{Value, json};
+use serde::Serialize;
 use trilith_cluster::vms::Image;
-use trilith_cluster::vms::api::{ChangeVm, Fault, TrashVm, ViewState, VmList, VmView};
+use trilith_cluster::vms::api::{ChangeVm, Fault, TrashVm, ViewState, VmPage, VmView};
 use trilith_cluster::vms::file::{OWNER, SOURCE};
-use trilith_cluster::vms::volume::{ResizeVolume, VolumeList, VolumeState, VolumeView};
+use trilith_cluster::vms::volume::{ResizeVolume, VolumeState, VolumeView};
+use trilith_endpoints::{self as endpoints, Call};
 use trilith_types::vms::{Power, Spec};
 
 use super::plan::{Request, Step};
@@ -21,7 +21,6 @@ use crate::remote::api::{Api, Refusal, is_conflict, is_outdated};
 use crate::remote::image::source::is_url;
 use crate::remote::image::{Digest, DiskFile};
 use crate::remote::poll::poll;
-use crate::remote::vm::VMS;
 use crate::remote::vm::describe::describe;
 use crate::remote::vm::follow::{Goal, follow};
 
@@ -47,7 +46,7 @@ pub(super) fn probe(api: &mut Api, steps: &[Step]) -> Result<Vec<Fault>> {
                 let reason = format!("cannot read {}: {error}", image.from);
                 faults.push(Fault::new(format!("{at}/from"), reason));
             }
-        } else if let Err(error) = send(api, &step.names.concat(), request, "?plan=true") {
+        } else if let Err(error) = send(api, &step.names.concat(), request, true) {
             let refusal = error.downcast::<Refusal>()?;
             faults.push(Fault::new(at, format!("cannot {step}: {refusal}")));
         }
@@ -74,7 +73,7 @@ pub(super) fn carry_out(
                 break;
             }
             if is_restarting {
-                let started = send(api, &name, &Request::Start, "");
+                let started = send(api, &name, &Request::Start, false);
                 started.with_context(|| format!("cannot {step} ({error:#}), and it stays off"))?;
             }
             return Err(error.context(format!("cannot {step}")));
@@ -87,7 +86,7 @@ pub(super) fn carry_out(
         done.push(step);
     }
     await_volumes(api, wanted)?;
-    let VmList { mut vms } = api.get(VMS)?;
+    let VmPage { mut vms, .. } = api.get(&endpoints::list_vms())?;
     vms.retain(|it| {
         wanted.vms.contains_key(&it.name) && label(&it.spec, OWNER) == Some(&wanted.name)
     });
@@ -101,9 +100,9 @@ pub(super) fn await_volumes(api: &mut Api, wanted: &Wanted) -> Result<()> {
     let is_open = |it: &VolumeView| {
         it.state == VolumeState::Incomplete && wanted.volumes.contains_key(&it.name)
     };
-    let (mut list, since) = (api.get::<VolumeList>("/v1/volumes")?, Instant::now());
+    let (mut list, since) = (api.get(&endpoints::list_volumes())?, Instant::now());
     while list.volumes.iter().any(is_open) && since.elapsed() < VOLUME {
-        list = poll(api, "/v1/volumes")?;
+        list = poll(api, &endpoints::list_volumes())?;
     }
     Ok(())
 }
@@ -111,18 +110,17 @@ pub(super) fn await_volumes(api: &mut Api, wanted: &Wanted) -> Result<()> {
 /// Sends the request of a step, unless somebody else has changed its VM. Uploads and restarts can make a plan hours old.
 fn take(api: &mut Api, name: &str, step: &Step, seen: &mut Seen) -> Result<()> {
     if !step.touches_vm() {
-        return send(api, name, &step.request, "");
+        return send(api, name, &step.request, false);
     }
-    let path = format!("{VMS}/{name}");
     for _ in 0..TRIES {
-        let now: VmView = api.get(&path)?;
+        let now: VmView = api.get(&endpoints::get_vm(&name))?;
         if seen.get(name).is_some_and(|was| is_edited(was, &now, &step.request)) {
             break;
         }
         let Request::ChangeVm(spec) = &step.request else {
-            return send(api, name, &step.request, "");
+            return send(api, name, &step.request, false);
         };
-        let answer = describe(api, &now, spec, "");
+        let answer = describe(api, &now, spec, false);
         if !answer.as_ref().is_err_and(is_outdated) {
             seen.insert(name.to_owned(), answer?);
             return Ok(());
@@ -137,51 +135,62 @@ pub(super) fn is_edited(was: &VmView, now: &VmView, request: &Request) -> bool {
     was.id != now.id || (was.spec != now.spec && !is_done)
 }
 
-fn send(api: &mut Api, name: &str, request: &Request, query: &str) -> Result<()> {
-    let path = |kind: &str, rest: &str| format!("/v1/{kind}/{name}{rest}{query}");
-    let switch =
-        |power| (Method::PATCH, path("vms", ""), json!(ChangeVm { power, ..ChangeVm::default() }));
-    let (method, path, body) = match request {
+fn send(api: &mut Api, name: &str, request: &Request, is_plan: bool) -> Result<()> {
+    let mut sender = Sender { api, is_plan };
+    let switch = |power| ChangeVm { power: Some(power), ..ChangeVm::default() };
+    match request {
         Request::AddImage(image, source) => {
-            let (file, path) = (DiskFile::from(image.clone()), path("images", ""));
-            let place = (path.as_str(), vec![(SOURCE, source.clone())]);
-            let added: Image = file.send(api, place, Digest::Sha256, Progress::start())?;
+            let file = DiskFile::from(image.clone());
+            let call = endpoints::add_image(name).plan_if(is_plan);
+            let place = (&call, vec![(SOURCE, source.clone())]);
+            let added: Image = file.send(sender.api, place, Digest::Sha256, Progress::start())?;
             ensure!(
                 image.content.as_ref().is_none_or(|it| *it == added.sha256),
                 "its digest differs from `content`: run `trilith image delete {name}`, and use another file"
             );
-            return Ok(());
+            Ok(())
         }
-        Request::AddTenant => return api.put(&path("tenants", "")),
-        Request::AddNetwork(it) => (Method::PUT, path("networks", ""), json!(it)),
-        Request::ChangeNetwork(it) => (Method::PATCH, path("networks", ""), json!(it)),
-        Request::RemoveNetwork => return api.delete(&path("networks", "")),
+        Request::AddTenant => sender.send(endpoints::create_tenant(name), &()),
+        Request::AddNetwork(it) => sender.send(endpoints::create_network(name), it),
+        Request::ChangeNetwork(it) => sender.send(endpoints::change_network(name), it),
+        Request::RemoveNetwork => sender.send(endpoints::delete_network(name), &()),
         Request::AddGroup(it) | Request::ChangeGroup(it) => {
-            (Method::PUT, path("security-groups", ""), json!(it))
+            sender.send(endpoints::save_security_group(name), it)
         }
-        Request::RemoveGroup => return api.delete(&path("security-groups", "")),
-        Request::AddVolume(it) => (Method::POST, format!("/v1/volumes{query}"), json!(it)),
+        Request::RemoveGroup => sender.send(endpoints::delete_security_group(name), &()),
+        Request::AddVolume(it) => sender.send(endpoints::create_volume(), it),
         Request::ResizeVolume(size) => {
-            (Method::PATCH, path("volumes", ""), json!(ResizeVolume { size: *size }))
+            sender.send(endpoints::resize_volume(name), &ResizeVolume { size: *size })
         }
-        Request::RestoreVolume => (Method::POST, path("volumes", "/restore"), Value::Null),
-        Request::TrashVolume => (Method::POST, path("volumes", "/trash"), json!(TRASH)),
-        Request::AddVms(it) => (Method::POST, format!("{VMS}{query}"), json!(it)),
-        Request::ChangeVm(spec) => return describe_present(api, name, spec, query),
-        Request::Seed(it) => (Method::PATCH, path("vms", "/seed"), json!(it)),
-        Request::Attach(it) => return api.put(&path("vms", &format!("/volumes/{it}"))),
-        Request::Detach(it) => return api.delete(&path("vms", &format!("/volumes/{it}"))),
-        Request::Stop { .. } => switch(Some(Power::Off)),
-        Request::Start => switch(Some(Power::On)),
-        Request::TrashVm => (Method::POST, path("vms", "/trash"), json!(TRASH)),
-    };
-    api.change::<Value>(&method, &path, &body).map(drop)
+        Request::RestoreVolume => sender.send(endpoints::restore_volume(name), &()),
+        Request::TrashVolume => sender.send(endpoints::trash_volume(name), &TRASH),
+        Request::AddVms(it) => sender.send(endpoints::create_vms(), it.as_ref()),
+        Request::ChangeVm(spec) => describe_present(sender.api, name, spec, is_plan),
+        Request::Seed(it) => sender.send(endpoints::change_seed(name), it),
+        Request::Attach(it) => sender.send(endpoints::attach_volume(name, it), &()),
+        Request::Detach(it) => sender.send(endpoints::detach_volume(name, it), &()),
+        Request::Stop { .. } => sender.send(endpoints::change_vm(name), &switch(Power::Off)),
+        Request::Start => sender.send(endpoints::change_vm(name), &switch(Power::On)),
+        Request::TrashVm => sender.send(endpoints::trash_vm(name), &TRASH),
+    }
+}
+
+/// Sends requests, or only lets the API check them.
+struct Sender<'a> {
+    api: &'a mut Api,
+    is_plan: bool,
+}
+
+impl Sender<'_> {
+    fn send<R: Serialize, A>(&mut self, call: Call<R, A>, request: &R) -> Result<()> {
+        self.api.send(&call.plan_if(self.is_plan), request)
+    }
 }
 
 /// Replaces the description that a VM has now.
-fn describe_present(api: &mut Api, name: &str, spec: &Spec, query: &str) -> Result<()> {
-    let present = VmView { version: "*".into(), ..api.get(&format!("{VMS}/{name}"))? };
-    describe(api, &present, spec, query).map(drop)
+fn describe_present(api: &mut Api, name: &str, spec: &Spec, is_plan: bool) -> Result<()> {
+    let present = VmView { version: "*".into(), ..api.get(&endpoints::get_vm(&name))? };
+    describe(api, &present, spec, is_plan).map(drop)
 }
 
 /// Waits for the effects of a request that later steps need.
@@ -192,14 +201,13 @@ fn wait(api: &mut Api, name: &str, request: &Request, is_restarting: bool) -> Re
         Request::Detach(_) => Goal::Changed,
         _ => return Ok(()),
     };
-    let path = format!("{VMS}/{name}");
-    let vm = api.get(&path)?;
+    let vm = api.get(&endpoints::get_vm(&name))?;
     let mut vms = reach(api, vec![vm], goal)?;
     let Request::Detach(volume) = request else { return Ok(()) };
     let since = Instant::now();
     while vms.iter().any(|it| it.volumes.contains(volume) && !it.needs_restart) {
         ensure!(since.elapsed() < VOLUME, "{volume} stays attached: see `trilith vm show {name}`");
-        vms = vec![poll(api, &path)?];
+        vms = vec![poll(api, &endpoints::get_vm(&name))?];
     }
     Ok(())
 }

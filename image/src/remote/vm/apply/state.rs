@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Result;
 use trilith_cluster::networks::api::{GroupList, NetworkList, PublicList, TenantList};
 use trilith_cluster::vms::Image;
-use trilith_cluster::vms::api::{ImageList, NodeList, VmList, VmView};
+use trilith_cluster::vms::api::{ImageList, NodeList, VmList, VmPage, VmView};
 use trilith_cluster::vms::volume::{VolumeList, VolumeView};
+use trilith_endpoints as endpoints;
 use trilith_types::names::{ImageName, LabelValue, NodeName, VmName, VolumeName};
 use trilith_types::networks::Records;
 use trilith_types::vms::Spec;
@@ -27,15 +28,15 @@ pub(super) struct State {
 impl State {
     /// Reads the state with one request for each kind of object.
     pub(super) fn read(api: &mut Api) -> Result<Self> {
-        let NodeList { nodes } = api.get("/v1/nodes")?;
-        let ImageList { images, .. } = api.get("/v1/images")?;
-        let TenantList { tenants } = api.get("/v1/tenants")?;
-        let NetworkList { networks, .. } = api.get("/v1/networks")?;
-        let GroupList { groups } = api.get("/v1/security-groups")?;
-        let PublicList { publics } = api.get("/v1/public-addresses")?;
-        let VolumeList { volumes } = api.get("/v1/volumes")?;
-        let VmList { vms } = api.get("/v1/vms")?;
-        let VmList { vms: trash } = api.get("/v1/trash")?;
+        let NodeList { nodes } = api.get(&endpoints::list_nodes())?;
+        let ImageList { images, .. } = api.get(&endpoints::list_images())?;
+        let TenantList { tenants } = api.get(&endpoints::list_tenants())?;
+        let NetworkList { networks, .. } = api.get(&endpoints::list_networks())?;
+        let GroupList { groups } = api.get(&endpoints::list_security_groups())?;
+        let PublicList { publics } = api.get(&endpoints::list_public_addresses())?;
+        let VolumeList { volumes } = api.get(&endpoints::list_volumes())?;
+        let VmPage { vms, .. } = api.get(&endpoints::list_vms())?;
+        let VmList { vms: trash } = api.get(&endpoints::list_trash())?;
         let networks = Records {
             tenants: by(tenants, |it| &it.name),
             networks: by(networks.into_iter().map(|it| it.network), |it| &it.name),

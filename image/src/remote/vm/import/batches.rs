@@ -11,6 +11,7 @@ use http_body_util::StreamBody;
 use hyper::StatusCode;
 use hyper::body::{Bytes, Frame};
 use serde::de::IgnoredAny;
+use trilith_endpoints::{Call, content};
 use trilith_protocol::volumes::extents::{self, LONGEST};
 
 use crate::progress::Progress;
@@ -25,9 +26,12 @@ const PERIOD: Duration = Duration::from_secs(15);
 /// Data with its positions.
 type Extents = Vec<(u64, Vec<u8>)>;
 
+/// The call that fills a disk.
+pub(super) type Fill = Call<content::File, IgnoredAny>;
+
 /// A disk in the cluster.
 pub(super) struct Target {
-    path: String,
+    call: Fill,
     /// The value of [`extents::UPLOAD`].
     upload: String,
     size: u64,
@@ -45,21 +49,21 @@ pub(super) struct Sink {
 }
 
 impl Target {
-    /// Asks how much of the content with this version and size is stored at a path.
+    /// Asks how much of the content with this version and size is stored already.
     pub(super) fn open(
         api: &mut Api,
-        path: String,
+        call: Fill,
         (version, size): (&str, u64),
         progress: Progress,
     ) -> Result<Self> {
         let size = size.next_multiple_of(512);
         let upload = format!("{} {size} raw", blake3::hash(version.as_bytes()));
         let headers = [(extents::UPLOAD, upload.clone())];
-        let from = patiently(progress, || api.offset(&path, &headers))?;
+        let from = patiently(progress, || api.offset(&call, &headers))?;
         if from > 0 {
             progress.step(&format!("continuing at {} MiB", from >> 20));
         }
-        Ok(Self { path, upload, size, from, has_data: from > 0 })
+        Ok(Self { call, upload, size, from, has_data: from > 0 })
     }
 
     pub(super) fn is_done(&self) -> bool {
@@ -79,7 +83,7 @@ impl Target {
         }
         pieces.push(Bytes::copy_from_slice(&extents::header(self.size, 0)));
         patiently(progress, || {
-            api.upload::<IgnoredAny, _>(&self.path, &headers, || {
+            api.upload(&self.call, &headers, || {
                 let frames: Vec<Result<Frame<Bytes>>> =
                     pieces.iter().map(|it| Ok(Frame::data(it.clone()))).collect();
                 Ok(StreamBody::new(futures_util::stream::iter(frames)))

@@ -6,19 +6,19 @@ use std::{mem, slice};
 use anyhow::{Context as _, Result, bail, ensure};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use hyper::Method;
 use serde::de::IgnoredAny;
 use trilith_cluster::vms::api::VmView;
 use trilith_cluster::vms::image_file::{HEAD, Kind};
 use trilith_cluster::vms::pools::{Pool, PoolList};
+use trilith_endpoints as endpoints;
 use trilith_protocol::volumes::extents::LONGEST;
 use trilith_pvc::imports::firmware::{self, ImportFirmware};
-use trilith_pvc::imports::{FROM_FILES, FinishImport, Import, ImportList, PATH, Round};
+use trilith_pvc::imports::{FROM_FILES, FinishImport, Import, Round};
 use trilith_types::names::{self, VmId, VmName};
 use trilith_types::vms::Power;
 use uuid::Uuid;
 
-use super::batches::{Sink, Target, patiently, pump};
+use super::batches::{Fill, Sink, Target, patiently, pump};
 use super::folder::{self, Folder, Stamp};
 use super::model::Form;
 use super::plan::{Origin, Plan};
@@ -31,7 +31,6 @@ use crate::remote::api::{Api, is_missing};
 use crate::remote::image::disk::Disk;
 use crate::remote::image::part::{Part, Scratch};
 use crate::remote::image::send::{Digest, send};
-use crate::remote::vm;
 
 /// The most bytes that are read of a disk with UEFI variables or the state of a TPM.
 const SMALL: usize = 4 << 20;
@@ -86,7 +85,7 @@ pub(super) fn all(
     let (progress, mut vms, mut rounds) = (Progress::start(), Vec::new(), Vec::new());
     for plan @ Plan { name, spec, needs, .. } in plans {
         ensure!(needs.is_empty(), "cannot import {name}: {}", needs.join("; "));
-        match api.get::<VmView>(&vm::path(name)) {
+        match api.get(&endpoints::get_vm(name)) {
             // An interrupted run has come this far.
             Ok(old) if plans.len() > 1 && old.spec.notes == spec.notes => {
                 exit::note(&format!("{name} is imported already, and stays as it is"));
@@ -109,7 +108,7 @@ pub(super) fn all(
         for warning in boot::correct(job.plan, &heads, &mut round.spec) {
             exit::note(&text::escaped(&format!("warning: {name}: {warning}")));
         }
-        let import: Import = api.change(&Method::PUT, &format!("{PATH}/{name}"), &*round)?;
+        let import: Import = api.call(&endpoints::begin_import(&name), &*round)?;
         let done = job.run(api, &import, &mut store);
         let advice = format!("`trilith vm import --discard {name}` deletes its data");
         if done.as_ref().is_err_and(anyhow::Error::is::<Damaged>) {
@@ -124,7 +123,7 @@ pub(super) fn all(
 
 /// Warns if the disks, which all go to one pool, may not fit. Their zeros take no space, so this is no refusal.
 fn warn_of_space(api: &mut Api, jobs: &[Job<'_>]) {
-    let PoolList { pools } = api.get("/v1/pools").unwrap_or_default();
+    let PoolList { pools } = api.get(&endpoints::list_pools()).unwrap_or_default();
     let Some(disk) = jobs.iter().find_map(|it| it.plan.spec.disks.first()) else { return };
     let needed = jobs.iter().map(Job::size).fold(0, u64::saturating_add);
     let pool = pools.iter().find(|it| it.name == disk.pool());
@@ -146,13 +145,13 @@ pub(super) fn shortage(Pool { name, free, .. }: &Pool, needed: u64) -> Option<St
 /// Deletes an unfinished import.
 pub(super) fn discard(api: &mut Api, name: &VmName) -> Result<()> {
     earlier(api, name)?.with_context(|| format!("there is no unfinished import of {name}"))?;
-    api.delete(&format!("{PATH}/{name}"))
+    api.run(&endpoints::discard_import(&name))
 }
 
 /// Returns the last round of the unfinished import with this name, and names the other imports.
 fn earlier(api: &mut Api, name: &VmName) -> Result<Option<Round>> {
     let mut found = None;
-    for Import { name: other, round, .. } in api.get::<ImportList>(PATH)?.imports {
+    for Import { name: other, round, .. } in api.get(&endpoints::list_imports())?.imports {
         if other == *name {
             ensure!(
                 round.snapshot == FROM_FILES,
@@ -188,7 +187,7 @@ fn check(api: &mut Api, Plan { name, spec, warnings, .. }: &Plan) -> Result<Roun
         base: None,
         taken: 0,
     };
-    api.store(&format!("{PATH}/{name}?plan=true"), &round).with_context(|| {
+    api.send(&endpoints::begin_import(&name).plan(), &round).with_context(|| {
         format!("cannot import {name} (--plan shows its settings, and --map chooses networks)")
     })?;
     for warning in warnings {
@@ -248,16 +247,17 @@ impl<'a> Job<'a> {
         let (progress, name) = (self.progress, &import.name);
         let (mut targets, mut devices) = (Vec::new(), Vec::new());
         for (index, data) in mem::take(&mut self.disks).into_iter().enumerate() {
-            let path = format!("{}/content", import.disk_path(index));
+            let call: Fill =
+                endpoints::fill_import(name, &import.round_id, &(index + 1)).answered_by();
             progress.step(&format!("{name}: disk {} of {}", index + 1, import.disks.len()));
             match data {
                 Data::File(disk) => {
-                    let place = (path.as_str(), Vec::new());
+                    let place = (&call, Vec::new());
                     send::<IgnoredAny>(api, place, &disk, Digest::Extents, progress)?;
                 }
-                Data::Empty(size) => targets.push(Target::open(api, path, ("", size), progress)?),
-                Data::Host(disk) => targets.push(copy(api, path, disk, progress)?),
-                Data::Device(device, size) => devices.push((device, size, path)),
+                Data::Empty(size) => targets.push(Target::open(api, call, ("", size), progress)?),
+                Data::Host(disk) => targets.push(copy(api, call, disk, progress)?),
+                Data::Device(device, size) => devices.push((device, size, call)),
             }
         }
         // A backup and a host have one VM, and the files of all VMs in a folder are open.
@@ -275,29 +275,25 @@ impl<'a> Job<'a> {
         }
         let [variables, tpm] = found.map(|it| Some(BASE64_STANDARD.encode(it?)));
         let request = ImportFirmware { variables, tpm };
-        let path = format!("{PATH}/{name}/rounds/{}/firmware", import.round_id);
-        patiently(progress, || api.store(&path, &request))?;
+        let call = endpoints::set_import_firmware(name, &import.round_id);
+        patiently(progress, || api.send(&call, &request))?;
         for target in &mut targets {
             target.send(api, Vec::new(), progress)?;
         }
-        api.change(
-            &Method::POST,
-            &format!("{PATH}/{name}/finish"),
-            &FinishImport { power: Power::Off },
-        )
+        api.call(&endpoints::finish_import(&name), &FinishImport { power: Power::Off })
     }
 
-    /// Sends devices of a backup, each with its size and its path in the API, and reads the state of the firmware.
+    /// Sends devices of a backup, each with its size and its call, and reads the state of the firmware.
     fn restore(
         &mut self,
         api: &mut Api,
         backup: Backup,
-        devices: Vec<(String, u64, String)>,
+        devices: Vec<(String, u64, Fill)>,
     ) -> Result<Vec<Target>> {
         let (mut targets, mut wanted) = (Vec::new(), Vec::new());
-        for (device, size, path) in devices {
+        for (device, size, call) in devices {
             let version = format!("{} {device}", backup.version());
-            let target = Target::open(api, path, (version.as_str(), size), self.progress)?;
+            let target = Target::open(api, call, (version.as_str(), size), self.progress)?;
             if !target.is_done() {
                 wanted.push(Wanted { device, target: targets.len(), stored: target.from });
             }
@@ -357,12 +353,12 @@ fn usable([variables, tpm]: &State) -> [Option<&[u8]>; 2] {
 /// Sends the rest of a disk on a host.
 fn copy(
     api: &mut Api,
-    path: String,
+    call: Fill,
     mut disk: Box<dyn RawDisk>,
     progress: Progress,
 ) -> Result<Target> {
     let size = disk.size();
-    let mut target = Target::open(api, path, (disk.version().as_str(), size), progress)?;
+    let mut target = Target::open(api, call, (disk.version().as_str(), size), progress)?;
     let from = target.from.min(size);
     pump(api, slice::from_mut(&mut target), progress, move |sink| {
         let (mut buffer, mut read) = (vec![0; LONGEST], progress.bytes("reading", size - from));

@@ -14,8 +14,6 @@ use crate::vms::changes::Cluster;
 use crate::vms::file::SEED;
 use crate::vms::{Vm, Volumes};
 
-/// The path at which the API adds its key to digests.
-pub const PATH: &str = "/v1/seed-digests";
 /// The length of a digest without a key. Release 0.3 has stored these.
 pub const PLAIN: usize = 12;
 /// The number of VMs in one transaction of [`conversion`].
