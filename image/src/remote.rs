@@ -17,7 +17,7 @@ pub(crate) mod node; // inspects a node
 pub(crate) mod operator; // revokes certificates of people
 pub(crate) mod packed; // decompresses files
 pub(crate) mod peer; // pairs clusters
-mod poll; // follows objects without events
+mod poll; // waits for tasks and other objects
 pub(crate) mod pool; // the space for the disks of VMs
 pub(crate) mod pvc; // VMs and backups from PVC
 pub(crate) mod rehearse; // rehearses an upgrade in containers on this machine

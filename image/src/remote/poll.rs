@@ -1,4 +1,4 @@
-//! Follows objects for which the API has no events.
+//! Waits for tasks, jobs and other objects whose state the tool must read again and again.
 
 use std::time::{Duration, Instant};
 
@@ -12,6 +12,36 @@ use super::api::{Api, Refusal};
 const AGAIN: Duration = Duration::from_millis(300);
 /// The time for which no node has to answer, as during an election.
 const SILENCE: Duration = Duration::from_mins(2);
+
+/// When the next question is asked.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Pace {
+    /// After a short pause.
+    Paused,
+    /// At once, because the API holds its answer back. Only a failure is followed by a pause.
+    Held,
+}
+
+/// Shows `state` and each later state of an object to `has_ended`, until that accepts one. Returns that state. Work can
+/// take hours, so an election does not end the wait.
+///
+/// # Errors
+/// Those of `has_ended` and of [`poll`].
+pub(super) fn poll_until<T: DeserializeOwned>(
+    api: &mut Api,
+    call: &Call<(), T>,
+    pace: Pace,
+    mut state: T,
+    mut has_ended: impl FnMut(&T) -> Result<bool>,
+) -> Result<T> {
+    while !has_ended(&state)? {
+        state = match pace {
+            Pace::Paused => poll(api, call)?,
+            Pace::Held => api.get(call).or_else(|_| poll(api, call))?,
+        };
+    }
+    Ok(state)
+}
 
 /// Reads an object again after a short pause.
 ///

@@ -13,7 +13,7 @@ use trilith_types::names::{ByteSize, Period, VmName, size};
 use trilith_types::vms::share::ShareKind;
 
 use super::api::{Api, Reach, is_missing};
-use super::poll::poll;
+use super::poll::{Pace, poll, poll_until};
 use super::show::{self, Output, print};
 use super::token::period;
 use super::vm::text::joined;
@@ -259,12 +259,14 @@ fn delete(api: &mut Api, options: &DeleteOptions) -> Result<Exit> {
 }
 
 /// Prints the states of a share until one fits. The removal of large disks has no time limit, unless it has a problem.
-fn follow(api: &mut Api, mut share: ShareView, fits: fn(&ShareView) -> bool) -> Result<ShareView> {
+fn follow(api: &mut Api, share: ShareView, fits: fn(&ShareView) -> bool) -> Result<ShareView> {
     let (progress, mut since) = (Progress::start(), Instant::now());
-    while !fits(&share) {
-        let next: ShareView = poll(api, &endpoints::get_share(&share.name))?;
-        let ShareView { name, state, problem, .. } = &next;
-        if *state != share.state {
+    let call = endpoints::get_share(&share.name);
+    let mut shown = share.state.clone();
+    poll_until(api, &call, Pace::Paused, share, |share| {
+        let ShareView { name, state, problem, .. } = share;
+        if *state != shown {
+            shown.clone_from(state);
             progress.step(&format!("{name}: {state}"));
             since = Instant::now();
         }
@@ -273,9 +275,8 @@ fn follow(api: &mut Api, mut share: ShareView, fits: fn(&ShareView) -> bool) -> 
             "the state of {name} stays `{state}`: {}",
             problem.as_deref().unwrap_or("see `trilith status`")
         );
-        share = next;
-    }
-    Ok(share)
+        Ok(fits(share))
+    })
 }
 
 fn list(shares: &[ShareView]) -> String {

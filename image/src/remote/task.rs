@@ -8,7 +8,7 @@ use trilith_endpoints as endpoints;
 use trilith_types::names::VmName;
 
 use super::api::{Api, time};
-use super::poll::poll;
+use super::poll::{Pace, poll_until};
 use super::show::{self, Output, print};
 use super::vm;
 use crate::exit::Exit;
@@ -120,23 +120,19 @@ pub(super) fn follow(
 }
 
 /// Waits for the end of a task, and prints the changes on the way.
-fn wait(api: &mut Api, mut view: TaskView) -> Result<TaskView> {
+fn wait(api: &mut Api, view: TaskView) -> Result<TaskView> {
     let progress = Progress::start();
     let call = endpoints::get_task(&view.task.id).query("wait", &1);
-    while view.task.state == TaskState::Running {
-        // A task can take hours, so an election must not end the wait.
-        let next: TaskView = if view.job.is_some() {
-            poll(api, &call)?
-        } else {
-            api.get(&call).or_else(|_| poll(api, &call))?
-        };
-        let shown = lines(&view);
-        for new in lines(&next).iter().filter(|it| !shown.contains(it)) {
+    let pace = if view.job.is_some() { Pace::Paused } else { Pace::Held };
+    let mut shown = lines(&view);
+    poll_until(api, &call, pace, view, |view| {
+        let present = lines(view);
+        for new in present.iter().filter(|line| !shown.contains(line)) {
             progress.step(new);
         }
-        view = next;
-    }
-    Ok(view)
+        shown = present;
+        Ok(view.task.state != TaskState::Running)
+    })
 }
 
 fn lines(view: &TaskView) -> Vec<String> {

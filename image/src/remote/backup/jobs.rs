@@ -11,7 +11,7 @@ use super::Work;
 use crate::exit::{self, Exit};
 use crate::progress::Progress;
 use crate::remote::api::{Api, time};
-use crate::remote::poll::poll;
+use crate::remote::poll::{Pace, poll_until};
 use crate::remote::show::{self, Output, print};
 use crate::remote::vm;
 
@@ -89,12 +89,17 @@ fn follow_all(
 
 fn follow(api: &mut Api, job: &mut JobView, progress: Progress) -> Result<()> {
     let mut shown = String::new();
-    while job.finished.is_none() {
-        *job = poll(api, &endpoints::get_job(&job.id))?;
-        if job.finished.is_none() && std::mem::replace(&mut shown, detail(job)) != shown {
+    let mut is_first = true;
+    *job = poll_until(api, &endpoints::get_job(&job.id), Pace::Paused, job.clone(), |job| {
+        let has_ended = job.finished.is_some();
+        // The first state can be as old as the wait for the jobs before.
+        if !has_ended && !is_first && detail(job) != shown {
+            shown = detail(job);
             progress.step(&shown);
         }
-    }
+        is_first = false;
+        Ok(has_ended)
+    })?;
     Ok(())
 }
 

@@ -20,7 +20,7 @@ use crate::progress::Progress;
 use crate::remote::api::{Api, Refusal, is_conflict, is_outdated};
 use crate::remote::image::source::is_url;
 use crate::remote::image::{Digest, DiskFile};
-use crate::remote::poll::poll;
+use crate::remote::poll::{Pace, poll_until};
 use crate::remote::vm::describe::describe;
 use crate::remote::vm::follow::{Goal, follow};
 
@@ -100,11 +100,13 @@ pub(super) fn await_volumes(api: &mut Api, wanted: &Wanted) -> Result<()> {
     let is_open = |it: &VolumeView| {
         it.state == VolumeState::Incomplete && wanted.volumes.contains_key(&it.name)
     };
-    let (mut list, since) = (api.get(&endpoints::list_volumes())?, Instant::now());
-    while list.volumes.iter().any(is_open) && since.elapsed() < VOLUME {
-        list = poll(api, &endpoints::list_volumes())?;
-    }
-    Ok(())
+    let call = endpoints::list_volumes();
+    let list = api.get(&call)?;
+    let since = Instant::now();
+    poll_until(api, &call, Pace::Paused, list, |list| {
+        Ok(!list.volumes.iter().any(is_open) || since.elapsed() >= VOLUME)
+    })
+    .map(drop)
 }
 
 /// Sends the request of a step, unless somebody else has changed its VM. Uploads and restarts can make a plan hours old.
@@ -201,15 +203,20 @@ fn wait(api: &mut Api, name: &str, request: &Request, is_restarting: bool) -> Re
         Request::Detach(_) => Goal::Changed,
         _ => return Ok(()),
     };
-    let vm = api.get(&endpoints::get_vm(&name))?;
-    let mut vms = reach(api, vec![vm], goal)?;
-    let Request::Detach(volume) = request else { return Ok(()) };
+    let call = endpoints::get_vm(name);
+    let vm = api.get(&call)?;
+    let reached = reach(api, vec![vm], goal)?.pop();
+    let (Request::Detach(volume), Some(vm)) = (request, reached) else { return Ok(()) };
     let since = Instant::now();
-    while vms.iter().any(|it| it.volumes.contains(volume) && !it.needs_restart) {
-        ensure!(since.elapsed() < VOLUME, "{volume} stays attached: see `trilith vm show {name}`");
-        vms = vec![poll(api, &endpoints::get_vm(&name))?];
-    }
-    Ok(())
+    poll_until(api, &call, Pace::Paused, vm, |vm| {
+        let is_attached = vm.volumes.contains(volume) && !vm.needs_restart;
+        ensure!(
+            !is_attached || since.elapsed() < VOLUME,
+            "{volume} stays attached: see `trilith vm show {name}`"
+        );
+        Ok(!is_attached)
+    })
+    .map(drop)
 }
 
 fn reach(api: &mut Api, vms: Vec<VmView>, goal: Goal) -> Result<Vec<VmView>> {
