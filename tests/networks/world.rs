@@ -6,12 +6,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
+use trilith_cluster::networks::join;
 use trilith_cluster::vms::{Start, Vm};
 use trilith_config::bundle::Bundle;
+use trilith_node::desired;
 use trilith_node::render::Size;
 use trilith_node::services::owned::{firewall, frr, networks};
 use trilith_node::vm_networks::names;
-use trilith_node::{desired, vms::definition};
+use trilith_node::vms::definition;
 use trilith_types::names::{MacAddr, NetName, NodeId};
 use trilith_types::networks::catalog::{self, Catalog, Report};
 use trilith_types::networks::{Records, Site};
@@ -196,7 +198,7 @@ impl World {
         }
         self.programs.push(host.start("./trilith-responder", LOG)?);
         self.nodes.insert(id, host);
-        self.site = Site::of(&config);
+        self.site = config.site();
         self.restart(id)
     }
 
@@ -258,7 +260,7 @@ impl World {
         let reports = NODES.map(|id| self.report(id).unwrap_or_default());
         let vms = self.vms.values().map(|vm| &vm.record);
         let text =
-            serde_json::to_string(&Catalog::new(self.records.clone(), vms, &reports.each_ref()))?;
+            serde_json::to_string(&join::catalog(self.records.clone(), vms, &reports.each_ref()))?;
         self.nodes.values().try_for_each(|node| node.write(catalog::FILE, &text))
     }
 

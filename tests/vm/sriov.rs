@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
+use trilith_cluster::networks::join;
 use trilith_cluster::vms::Vm;
 use trilith_config::cluster_file;
 use trilith_node::vms::arrival;
@@ -54,8 +55,7 @@ fn a_vm_has_its_functions_in_their_vlans_and_moves_with_them() -> Result<()> {
     switches[1].tagged_peer(&[100], &["10.100.0.1/24"])?;
     switches[1].tagged_peer(&[101], &["10.101.0.1/24"])?;
     let file = artifact::repository().join("tests/vm/sriov.yaml");
-    let site =
-        Site::of(&cluster_file::load(&fs::read_to_string(&file)?).ok().context("invalid file")?);
+    let site = cluster_file::load(&fs::read_to_string(&file)?).ok().context("invalid file")?.site();
     let (cluster, (records, definition)) = (Cluster::sample(&file)?, describe(&site)?);
     let nodes = [start(&cluster, &switches, 1)?, start(&cluster, &switches, 2)?];
     nodes.iter().try_for_each(|node| prepare(node, &records))?;
@@ -121,7 +121,7 @@ fn describe(site: &Site) -> Result<(String, String)> {
          <serial type='file'><source path='{CONSOLE}'/></serial></devices></domain>",
         ports = "<controller type='pci' model='pcie-root-port'/>".repeat(3)
     );
-    Ok((serde_json::to_string(&Catalog::new(records, [&vm].into_iter(), &[]))?, definition))
+    Ok((serde_json::to_string(&join::catalog(records, [&vm].into_iter(), &[]))?, definition))
 }
 
 fn start<'a>(cluster: &'a Cluster, switches: &[Switch; 2], id: u16) -> Result<Node<'a>> {

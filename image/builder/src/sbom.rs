@@ -113,7 +113,7 @@ pub(crate) fn spdx(inputs: &Inputs<'_>) -> String {
         "SPDXID": "SPDXRef-DOCUMENT",
         "name": format!("{name}_{version}"),
         "documentNamespace": format!("urn:trilith:sbom:{name}:{version}:{epoch}"),
-        "creationInfo": { "created": created.to_string(), "creators": ["Tool: trilith"] },
+        "creationInfo": { "created": created.clone(), "creators": ["Tool: trilith"] },
         "packages": parts,
         "relationships": relationships,
     });

@@ -127,7 +127,6 @@ fn load(
     combine(name, &read(chain, stored)?, &read(key, stored)?)
 }
 
-
 /// Whether the key is RSA with 2048, 3072 or 4096 bits, P-256 or P-384. Browsers accept neither
 /// Ed25519 nor P-521 in the certificate of a server. Release 0.3 loads no other RSA key, and no
 /// key on a curve whose file lacks the public point.
@@ -149,7 +148,9 @@ fn combine(name: &str, chain: &[u8], key: &[u8]) -> Result<(Secret, Certificate)
     let (mut all, key) = (certificates(chain)?, private_key(key)?);
     let signer = rustls::crypto::aws_lc_rs::sign::any_supported_type(&key).ok();
     let Some(signer) = signer.filter(|it| is_supported(it.as_ref(), &key)) else {
-        bail!("the key has an unsupported type: use RSA with 2048, 3072 or 4096 bits, P-256 or P-384");
+        bail!(
+            "the key has an unsupported type: use RSA with 2048, 3072 or 4096 bits, P-256 or P-384"
+        );
     };
     let has_key = |it: &&Parsed| {
         CertifiedKey::new(vec![it.1.clone()], Arc::clone(&signer)).keys_match().is_ok()

@@ -26,15 +26,17 @@ use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use hyper::StatusCode;
 use trilith_cluster::apply::coordinators::{Coordinators, describe, steps};
-use trilith_cluster::apply::{Alive, Configuration, Difference, Stage, refusals, staged_bgp_password, stages};
+use trilith_cluster::apply::{
+    Alive, Configuration, Difference, Stage, refusals, staged_bgp_password, stages,
+};
+use trilith_cluster::rollout::oldest;
 use trilith_config::cluster_file::{Config, Node};
 use trilith_config::secrets::Secret;
 use trilith_protocol::configuration::{KEEP, Keep, Offer};
 use trilith_types::names::NodeId;
-use trilith_cluster::rollout::oldest;
 
 use crate::cluster::{Access, Cluster, ClusterFile, Unlocked, config};
-use crate::exit::{Exit, self};
+use crate::exit::{self, Exit};
 use crate::progress::Progress;
 use crate::remote::node::agent::Refusal;
 use install::NewServers;

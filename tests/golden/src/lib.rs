@@ -3,7 +3,6 @@
 //!
 //! A golden file is either one whole output, or a [`Case`] with a section for each input and for the answer. Paths are
 //! relative to the top of the repository, unless they are absolute. A *subject* is a folder below `agent/core/plans`.
-#![expect(clippy::panic, reason = "only tests use this crate, and a test fails by a panic")]
 
 mod case; // the format of a file with sections
 mod plans; // the plans of a subject of the agent

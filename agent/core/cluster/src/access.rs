@@ -1,11 +1,6 @@
 //! Rights in the API: roles, tokens, and people whose certificates are revoked.
 
-use std::fmt;
-
 pub use crate::records::stored::access::Role;
-use serde::{Deserialize, Serialize};
-use trilith_config::operators::Right;
-use utoipa::ToSchema;
 
 use crate::records::stored::vms::Vm;
 

@@ -6,12 +6,11 @@
 //! for this, tells it to. A node that does not answer gets its bundle from the coordinators when it
 //! returns ([`pending`]).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use trilith_config::bundle::Bundle;
 use trilith_config::recovery::Label;
-use trilith_config::secrets::Secret;
 use trilith_protocol::configuration::TakenBack;
 use trilith_types::names::NodeId;
 use trilith_types::status::{NodeStatus, Recovery};

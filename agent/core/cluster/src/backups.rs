@@ -4,13 +4,12 @@
 //! each coordinator runs its share of them, and gives each step to `trilith-backup` as one of the [`orders`].
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use serde::ser::SerializeMap;
 use serde::{Deserialize, Serialize, Serializer};
 use trilith_protocol::volumes::snapshots::Freeze;
-use trilith_types::names::{BackupName, BadValue};
-use trilith_types::networks::{self, Port};
+use trilith_types::names::BackupName;
+use trilith_types::networks;
 use utoipa::ToSchema;
 
 use crate::access::operators::RevokedOperator;
@@ -19,7 +18,6 @@ pub use crate::records::stored::backups::{BackupId, SavedVm};
 use crate::records::stored::replicas::peers::Peer;
 use crate::vms::Vm;
 use crate::vms::templates::Template;
-use crate::vms::volume::Volume;
 
 pub mod api; // requests and answers of the API
 pub mod changes; // the rules for changes of jobs

@@ -3,19 +3,15 @@
 //! Each order is recorded before it begins. The pauses that the rate limits of an authority require therefore hold across
 //! restarts and changes of the primary. Times are seconds since 1970-01-01 UTC.
 
-use std::time::Duration;
-
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use serde::{Deserialize, Serialize};
 use trilith_config::cluster_file::api::Acme;
 use trilith_config::secrets::Secret;
-use trilith_config::secrets::certificate::Certificate;
 use trilith_config::secrets::sealing::{SealError, Sealed, Sealer};
 use trilith_node::render::api::settings::Settings;
 use trilith_types::problem::Urgency;
 
-use crate::problems::{Cause, Difference, line};
+use crate::problems::{Difference, line};
 pub use crate::records::stored::certificate::{
     Attempt, Failed, Issued, LONGEST_PAUSE, Renewal, Validity,
 };

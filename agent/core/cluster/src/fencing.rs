@@ -43,9 +43,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use trilith_node::render::rollout::settings::NodeEntry;
-use trilith_protocol::keeper::{Millis, Status, guard};
+use trilith_protocol::keeper::Status;
 use trilith_types::names::{NodeId, NodeName};
-use trilith_types::vms::is_default;
 use utoipa::ToSchema;
 
 pub use crate::records::stored::fencing::{Fence, Hold};

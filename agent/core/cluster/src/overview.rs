@@ -13,14 +13,13 @@ use trilith_node::diagnosis::hardware::Component;
 use trilith_node::frr;
 use trilith_node::libvirt::Libvirt;
 use trilith_types::names::{ClusterName, NodeId, NodeName};
-use trilith_types::problem::Urgency;
 use trilith_types::status::trial::{TrialReport, TrialState};
 use trilith_types::status::values::{OsdState, Share};
 use trilith_types::status::{NodeStatus, State};
 use trilith_types::subject::Subject as _;
 
 use crate::fencing::Availability;
-use crate::problems::{Attention, Cause, line, list};
+use crate::problems::{Attention, line};
 use crate::rollout::View;
 
 mod attention; // problems that need a person
@@ -31,7 +30,7 @@ pub mod differences; // records compared with observations
 mod faults; // faults of nodes, with their symptoms
 mod forecasts; // problems that announce themselves
 mod observations; // the observations of the monitors
-mod progress; // the rollout
+pub mod progress; // the rollout
 mod protection; // missing backups, receivers, heartbeat and room
 mod recovery; // a missing or unconfirmed recovery code
 mod resilience; // whether a node may fail now

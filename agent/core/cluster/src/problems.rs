@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use trilith_types::names::{NodeId, NodeName};
 use trilith_types::problem::Urgency;
-use trilith_types::subject::Subject as _;
 use utoipa::ToSchema;
 
 /// The most texts in [`Attention::related`].
@@ -195,21 +194,21 @@ impl Attention {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Difference {
     /// The problem that it becomes. Its help is a command without `trilith`.
-    problem: Attention,
+    pub(crate) problem: Attention,
     /// Its kind among the differences of the same object. Each kind has its own timer.
-    kind: String,
+    pub(crate) kind: String,
     /// The seconds that it may last beyond the wait; `None`: it is a problem at once.
-    patience: Option<u64>,
+    pub(crate) patience: Option<u64>,
     /// The remaining work, in any unit. Each new minimum restarts the timer.
-    left: u64,
+    pub(crate) left: u64,
     /// Whether it is normal while a rollout upgrades a node.
-    awaits_rollout: bool,
+    pub(crate) awaits_rollout: bool,
     /// The nodes whose moves it waits for. Each report of their drain programs restarts the timer.
     #[serde(default)]
-    drains: BTreeSet<NodeId>,
+    pub(crate) drains: BTreeSet<NodeId>,
     /// The volume in Ceph during whose upload it is normal. An upload fails by itself if it makes no progress.
     #[serde(default)]
-    upload: Option<String>,
+    pub(crate) upload: Option<String>,
 }
 
 impl Difference {
@@ -254,17 +253,17 @@ impl Difference {
     }
 
     /// A difference of a VM. `text` continues its name.
-    fn of_vm(name: &str, text: &str) -> Self {
+    pub(crate) fn of_vm(name: &str, text: &str) -> Self {
         let (text, command) = (format!("the VM {name} {text}"), format!("vm show {name}"));
         Self::new(&format!("vm {name}"), Cause::Vm, &text, &command)
             .so(Urgency::Risk, "the VM may not be as its record requires")
     }
 
-    fn outage(self) -> Self {
+    pub(crate) fn outage(self) -> Self {
         self.so(Urgency::Outage, "its services are unavailable")
     }
 
-    fn key(&self) -> String {
+    pub(crate) fn key(&self) -> String {
         let nodes: Vec<&str> = self.problem.nodes.iter().map(NodeName::as_str).collect();
         format!("{} {} {}", self.problem.id, self.kind, nodes.join(","))
     }

@@ -6,19 +6,9 @@
 //!
 //! The API of one coordinator has the connections to a peer, and carries out the [`steps`] of all replicas with that peer.
 
-use std::collections::BTreeMap;
+use trilith_types::names::ClusterName;
 
-use serde::{Deserialize, Serialize};
-use trilith_protocol::volumes::snapshots::Snapshot;
-use trilith_types::names::{ClusterName, VmId, VmName};
-use trilith_types::vms::{Spec, volumes};
-use utoipa::ToSchema;
-
-use super::backups::SavedVm;
-use super::backups::orders::Progress;
-use super::backups::restore::Restore;
 use super::vms::Vm;
-use crate::records::format::FORMAT;
 pub use crate::records::stored::replicas::{
     Copy, Move, Replica, Replicated, Role, Round, Seal, Source, Stage, Terms, WrongState,
 };

@@ -11,12 +11,12 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use trilith_protocol::shutdown::{self, Advice};
-use trilith_types::names::{NodeId, NodeName, VmId};
-use trilith_types::vms::{Ended, Orders, Power, RunState, SHUTDOWN_TIMEOUT, Seen};
+use trilith_types::names::{NodeId, VmId};
+use trilith_types::vms::{Power, SHUTDOWN_TIMEOUT, Seen};
 
 use super::vms::decision::NodeView;
 use super::vms::moves::{Moving, requested};
-use super::vms::{NodeVms, Vm, Volumes, placement, stops};
+use super::vms::{NodeVms, Vm, Volumes, placement};
 use crate::records::format::NEWEST;
 pub use crate::records::stored::shutdown::Stopping;
 

@@ -1,15 +1,13 @@
 //! Nodes that have lost only the upstream network. Each node watches its gateway ([`Watch`]) and reports the result. If the
 //! fault is that of a few nodes ([`avoided`]), they get no VMs, and theirs migrate ([`moves`]). Nothing restarts.
 
-use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
 use trilith_types::names::NodeId;
 
 use super::shutdown::{Cluster, moves_of};
-use super::vms::{NodeVms, Vm};
+use super::vms::Vm;
 pub use crate::records::stored::upstream::Upstream;
 use crate::vms::placement::avoided;
 

@@ -5,7 +5,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use trilith_protocol::volumes::object_map::ObjectMap;
 use trilith_protocol::volumes::snapshots::Snapshot;
 use trilith_protocol::volumes::usage::{Measure, SnapshotUse};
 use trilith_types::vms::volumes;

@@ -5,19 +5,6 @@
 //! starts where, and removes what was deleted; [`decision::next`] decides all of that. On each node, the controller
 //! writes the orders for the agent, which runs QEMU, and reports what the agent sees.
 
-use std::collections::BTreeMap;
-
-use serde::{Deserialize, Serialize};
-use trilith_protocol::drain::Progress;
-use trilith_protocol::volumes::snapshots::Snapshot;
-use trilith_types::names::{ImageName, NodeId, NodeName, Sha256, SshKey, VmId, VmName};
-use trilith_types::status::hosting::Hosting;
-use trilith_types::vms::features::Features;
-use trilith_types::vms::live::Control;
-use trilith_types::vms::{Attached, Power, Seen, Spec, is_default};
-use utoipa::ToSchema;
-
-use crate::records::format::{self, FORMAT};
 pub use crate::records::stored::vms::{Image, NodeVms, Origin, Place, Start, Vm, Volumes};
 
 pub mod api; // requests and answers of the API

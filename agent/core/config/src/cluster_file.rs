@@ -4,7 +4,7 @@
 pub mod api; // the name of the API, its certificate, and OIDC
 pub mod availability; // when silent nodes are fenced
 pub mod changes; // the keys in which two files differ
-mod check; // merged -> valid: checks all values against each other
+pub mod check; // merged -> valid: checks all values against each other
 pub mod declined; // the protection that the file does without
 pub mod device_classes; // the pool for the OSDs of each device class
 pub mod dns; // the names of VMs in the site's DNS

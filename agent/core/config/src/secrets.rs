@@ -15,13 +15,9 @@ pub mod services; // secrets that were added after the format of the bundle was 
 pub use check::check;
 
 use std::collections::BTreeMap;
-use std::fmt;
 
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
 use serde::{Deserialize, Serialize};
 use trilith_types::names::SecretName;
-use zeroize::Zeroize;
 
 use super::recovery::Kit;
 pub use crate::secret::Secret;
@@ -57,12 +53,12 @@ impl NodeSecrets {
     /// ones. It covers long random keys, so the shorter secrets in it cannot be guessed from it.
     pub fn fingerprint(&self) -> String {
         // Plain values can always be serialised.
-        Secret(serde_yaml::to_string(self).unwrap_or_default()).fingerprint()
+        Secret::from(serde_yaml::to_string(self).unwrap_or_default()).fingerprint()
     }
 
     /// A template with all entries that a node needs, and empty values.
     pub fn blank(needs: &Needs) -> Self {
-        let blank = || Secret(String::new());
+        let blank = || Secret::from(String::new());
         Self {
             identity: Identity {
                 authority: String::new(),

@@ -6,11 +6,11 @@ use serde::{Deserialize, Serialize};
 use trilith_config::cluster_file::{DiskKind, Transport};
 
 mod candidate; // a disk with its contents
-pub(crate) mod choose; // the one disk that a rule selects
+pub mod choose; // the one disk that a rule selects
 pub mod erasure; // which disks may be erased
 mod names; // serial numbers, WWNs and models, as labels and tools show them
-pub(crate) mod paths; // the kernel's disks that are one physical disk
-mod rule; // whether a rule matches a disk
+pub mod paths; // the kernel's disks that are one physical disk
+pub mod rule; // whether a rule matches a disk
 #[cfg(test)]
 mod tests;
 

@@ -5,14 +5,13 @@ use std::net::IpAddr;
 
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use trilith_config::cluster_file::{
-    BalanceHash, Bond, BondMode, Config, LacpRate, Link, LinkKind, NetworkName, NicChoice, Node,
-    NodeAddress, NodeNetwork, StaticRoute, Subnet, device_classes,
+    BalanceHash, Bond, BondMode, Config, LacpRate, Link, LinkKind, NetworkName, Node, NodeAddress,
+    NodeNetwork, StaticRoute, Subnet, device_classes,
 };
 use trilith_config::secrets::needs::{CEPH_EVERYWHERE, Needs};
 use trilith_config::secrets::{NodeSecrets, Secret};
 use trilith_types::architecture::Architecture;
-use trilith_types::names::{IfName, Mtu, NodeId};
-use trilith_types::networks::Site;
+use trilith_types::names::{IfName, NodeId};
 
 use crate::ceph::keys::{self, ENTITY};
 use crate::ceph::{self, keyrings, osds, pools};
@@ -220,7 +219,7 @@ pub fn libvirt(config: &Config, id: NodeId, secrets: &NodeSecrets) -> libvirt::D
     let secret = |key: &Secret| StorageSecret { uuid: uuid.clone(), key: key.clone() };
     let reserve = config.node(id).map_or_default(|node| node.reserve);
     let without_vms = config.node(id).is_some_and(|node| !node.runs_vms);
-    let functions = Site::of(config).functions().into_iter().filter(|_| !without_vms).collect();
+    let functions = config.site().functions().into_iter().filter(|_| !without_vms).collect();
     let login = Login::of(secrets)
         .zip(secrets.vm_entity().and_then(|it| secrets.ceph.keys.get(it).cloned()));
     let emulation = config.settings.emulation;

@@ -170,7 +170,7 @@ fn given(text: Option<&str>) -> Option<&str> {
 }
 
 /// Quotes a text for YAML, so that a serial number that looks like a number stays a text.
-pub(crate) fn quoted(text: &str) -> String {
+pub fn quoted(text: &str) -> String {
     format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
 }
 

@@ -12,7 +12,7 @@ mod addresses; // adding, removing and probing addresses
 mod bond; // changes of a bond, and the changes that need it down
 mod cards; // offloads and other settings of NICs
 mod choose; // the host's NIC for each logical name
-mod desired; // desired state
+pub(crate) mod desired; // desired state
 mod links; // creating, stacking, sizing and removing links
 mod observed; // the kernel's state
 mod renamed; // NICs that have another name than before

@@ -44,43 +44,41 @@ pub enum VmError {
     Part(&'static str),
 }
 
-impl Vm {
-    /// Parses libvirt's description of a running VM. `shared` decides whether a path has the same content on all nodes.
-    ///
-    /// # Errors
-    /// The description is invalid.
-    pub fn read(xml: &str, shared: impl Fn(&str) -> bool) -> Result<Self, VmError> {
-        let document = Document::parse(xml)?;
-        let root = document.root_element();
-        let text = |name: &'static str| {
-            let node = child(root, name).and_then(|node| node.text());
-            node.ok_or(VmError::Part(name))
-        };
-        let mut reasons = processor_reasons(root);
-        let devices = child(root, "devices").ok_or(VmError::Part("devices"))?;
-        for device in devices.children().filter(Node::is_element) {
-            reasons.extend(against(device, &shared));
-        }
-        Ok(Self {
-            name: text("name")?.to_owned(),
-            memory: memory(root).ok_or(VmError::Part("memory"))?,
-            cpus: cpus(root).ok_or(VmError::Part("vcpu"))?,
-            // Under KVM, `maximum` also means the node's own processor (libvirt, formatdomain, "CPU model and
-            // topology").
-            passthrough: matches!(mode(root), Some("host-passthrough" | "maximum")),
-            without: None,
-            functions: Counts::new(),
-            old_key: false,
-            machine: machine_types::of_vm(root),
-            stuck: (!reasons.is_empty()).then(|| reasons.join(", and ")),
-        })
+/// Parses libvirt's description of a running VM. `shared` decides whether a path has the same content on all nodes.
+///
+/// # Errors
+/// The description is invalid.
+pub fn read_vm(xml: &str, shared: impl Fn(&str) -> bool) -> Result<Vm, VmError> {
+    let document = Document::parse(xml)?;
+    let root = document.root_element();
+    let text = |name: &'static str| {
+        let node = child(root, name).and_then(|node| node.text());
+        node.ok_or(VmError::Part(name))
+    };
+    let mut reasons = processor_reasons(root);
+    let devices = child(root, "devices").ok_or(VmError::Part("devices"))?;
+    for device in devices.children().filter(Node::is_element) {
+        reasons.extend(against(device, &shared));
     }
+    Ok(Vm {
+        name: text("name")?.to_owned(),
+        memory: memory(root).ok_or(VmError::Part("memory"))?,
+        cpus: cpus(root).ok_or(VmError::Part("vcpu"))?,
+        // Under KVM, `maximum` also means the node's own processor (libvirt, formatdomain, "CPU model and
+        // topology").
+        passthrough: matches!(mode(root), Some("host-passthrough" | "maximum")),
+        without: None,
+        functions: Counts::new(),
+        old_key: false,
+        machine: machine_types::of_vm(root),
+        stuck: (!reasons.is_empty()).then(|| reasons.join(", and ")),
+    })
+}
 
-    /// A VM whose description cannot be parsed. It cannot move.
-    pub fn unknown(name: String, error: &VmError) -> Self {
-        let why = format!("cannot parse libvirt's description of it: {error}");
-        Self { name, stuck: Some(why), ..Self::default() }
-    }
+/// A VM whose description cannot be parsed. It cannot move.
+pub fn unknown_vm(name: String, error: &VmError) -> Vm {
+    let why = format!("cannot parse libvirt's description of it: {error}");
+    Vm { name, stuck: Some(why), ..Vm::default() }
 }
 
 /// libvirt's description of a running VM without the AppArmor profile that libvirt has made for it; `None`: it is invalid.

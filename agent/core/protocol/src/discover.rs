@@ -26,7 +26,7 @@ mod disks; // the disk rules of a new node
 pub mod leftovers; // data of other systems on the disks
 mod links; // the NICs of a new node
 mod proposal; // the cluster file with a node for each server
-pub(crate) mod sections; // the top-level keys of a cluster file, as text
+pub mod sections; // the top-level keys of a cluster file, as text
 mod table; // the servers as text
 #[cfg(test)]
 mod tests;

@@ -7,4 +7,3 @@ pub mod drain; // moves of running VMs to other nodes
 pub mod keeper; // leases: which coordinator is the primary, and which nodes may run VMs
 pub mod shutdown; // the orderly end of one node
 pub mod volumes; // commands for the volumes in Ceph
-

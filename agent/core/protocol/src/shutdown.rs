@@ -75,6 +75,6 @@ pub fn allowance(limit: u64, is_writing: bool) -> u64 {
 }
 
 /// Whether a limit in seconds is one of the defaults, which writes extend.
-pub(crate) fn is_extensible(limit: u64) -> bool {
+pub fn is_extensible(limit: u64) -> bool {
     matches!(limit, SHUTDOWN_TIMEOUT | WINDOWS_SHUTDOWN_TIMEOUT)
 }

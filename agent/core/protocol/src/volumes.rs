@@ -1,10 +1,8 @@
 //! The commands of `trilith-rbd`, which works on the volumes in Ceph.
 
-use base64::Engine as _;
 use serde::{Deserialize, Serialize};
 
 use crate::volumes::groups::GroupCommand;
-use crate::volumes::snapshots::Snapshot;
 
 pub mod extents; // a disk without its holes
 pub mod groups; // commands for groups of volumes
@@ -188,7 +186,7 @@ pub enum Command {
 /// Disks consist of sectors of this size, in bytes.
 pub const SECTOR: u64 = 512;
 /// Maximum size of a disk in bytes: RBD's map of objects ends a little above.
-pub(crate) const LARGEST_DISK: u64 = 512 << 40;
+pub const LARGEST_DISK: u64 = 512 << 40;
 
 /// Whether a disk or a volume can have this size in bytes.
 pub fn is_disk_size(bytes: u64) -> bool {

@@ -26,20 +26,22 @@ mod words; // Label keys and values, Channel
 pub use access::{PersonName, TokenName};
 pub use alerts::{MailAddress, ReceiverName, SnmpUser};
 pub use backups::{BackupName, Certificates, DiskPath, NfsShare, UtcTime};
-pub(crate) use digests::uuid;
+pub use digests::uuid;
 pub use digests::{Fingerprint, RootHash, Sha256, hex, sha256_bytes, sha256_hex};
 pub use dns::{DnsKeyName, DnsName, InstallationId};
+pub use hardware::is_device_name;
+pub use hardware::is_uuid;
 pub use hardware::{
     DiskId, DriverName, EndorsementKey, HardwareSerial, HardwareUuid, PciPath, VmDevice, Wwn,
 };
-pub(crate) use hardware::{is_device_name, is_uuid};
 pub use hosts::{ClusterName, DomainName, Endpoint, Host, HttpUrl, NodeName, Source};
 pub use networks::{NetName, Span};
 pub use routing::Asn;
 pub use secrets::{SecretName, SshKey};
 pub use typed::Unit;
+pub use units::DiskSize;
+pub use units::QUANTITY;
 pub use units::{ByteSize, Count, Period, TimeOfDay, size};
-pub(crate) use units::{DiskSize, QUANTITY};
 pub use ups::{NutCommand, NutName, NutValue};
 pub use vms::{ImageName, SnapshotName, TaskId, TemplateName, VmId, VmName, VolumeId, VolumeName};
 pub use words::{Channel, LabelKey, LabelValue};
@@ -55,11 +57,12 @@ use serde::{Deserialize, Serialize};
 pub struct BadValue(pub String);
 
 /// Separates the broken rule in a message from the text to write instead.
-pub(crate) const INSTEAD: &str = "; write ";
+pub const INSTEAD: &str = "; write ";
 
 impl BadValue {
     /// Adds the text to write instead, if there is one.
-    pub(crate) fn instead(self, text: Option<impl fmt::Display>) -> Self {
+    #[must_use]
+    pub fn instead(self, text: Option<impl fmt::Display>) -> Self {
         match text {
             Some(text) => Self(format!("{}{INSTEAD}{text}", self.0)),
             None => self,
@@ -68,7 +71,7 @@ impl BadValue {
 }
 
 /// Pattern in the JSON Schema for a whole number in quotes.
-pub(crate) const QUOTED: &str = r"^[0-9]+(\.0)?$";
+pub const QUOTED: &str = r"^[0-9]+(\.0)?$";
 
 /// Defines a text type that accepts only valid texts. Serde reads it by `TryFrom<String>`, so that
 /// an invalid value cannot exist. After the name come the type and the pattern in the JSON Schema,

@@ -12,6 +12,7 @@ use crate::names::{DomainName, LabelValue, MacAddr, NetName, VmId};
 
 pub mod acl; // the rules at the border of a network
 pub mod addresses; // subnets, and free addresses in them
+mod balancers; // copies of VMs stay out of load balancers
 pub mod catalog; // the records with the state of the VMs
 pub mod functions; // virtual functions of network cards (SR-IOV)
 pub mod rules; // the rules of security groups

@@ -18,7 +18,7 @@ pub struct Problem {
 }
 
 /// Makes a problem.
-pub(crate) fn problem(object: &str, reason: String) -> Problem {
+pub fn problem(object: &str, reason: String) -> Problem {
     Problem { object: object.into(), reason }
 }
 

@@ -16,7 +16,7 @@ pub mod text; // the status as text
 pub mod trial; // a release on trial, and releases that have failed
 pub mod update; // progress of the node's updates
 pub mod values; // typed values, from which programs decide
-pub(crate) mod words; // texts made from typed values
+pub mod words; // texts made from typed values
 
 pub use faults::{FaultNames, Faults};
 pub use values::{MemberState, ServiceRole, Values};

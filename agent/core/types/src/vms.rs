@@ -24,6 +24,7 @@ use startup::Startup;
 mod disk; // a disk of a VM
 pub mod features; // features of CPUs
 pub mod hardware; // buses, models of cards, the board
+pub mod identity; // what the copy of a VM must not keep
 pub mod live; // requests to a running VM, and its answers
 pub mod share; // storage that a gateway serves
 pub mod startup; // the order in which VMs start
@@ -222,7 +223,7 @@ impl Spec {
 }
 
 /// Whether a value is the default of its type, which records leave out.
-pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 

@@ -14,8 +14,9 @@ use trilith_node::services::owned::keeper::SECRETS;
 use trilith_protocol::keeper::guard::{Guard, MARK, SHORTEST, is_real};
 use trilith_types::names::VmId;
 
+use crate::log::{self, log};
 use crate::node::now;
-use crate::{freezer, log, wire};
+use crate::{freezer, wire};
 
 /// The time of the last request for the node's lease that was granted.
 pub(crate) const RENEWED: &str = "/run/trilith-keeper/renewed.json";

@@ -222,7 +222,8 @@ impl Libvirt {
 
     /// Defines and starts a VM.
     pub(crate) async fn start(self, vm: VmId, xml: String) -> Answer<()> {
-        let summary = Vm::read(&xml, |_| false).map_err(|error| error.to_string())?;
+        let summary =
+            trilith_node::vms::read_vm(&xml, |_| false).map_err(|error| error.to_string())?;
         let (_, hardware) = live::read(&xml).ok_or("XML error")?;
         let domain = Domain {
             start: definition::start(&xml),

@@ -10,6 +10,7 @@ use trilith_cluster::shutdown::Action;
 use trilith_cluster::vms::certificates;
 use trilith_config::cluster_file::NetworkName;
 use trilith_host::fs::Durability;
+use trilith_protocol::volumes::variables;
 use trilith_types::names::NodeId;
 use trilith_types::networks::catalog::REPORT;
 
@@ -59,7 +60,7 @@ fn load(server: &Server) {
     for name in
         ["OVMF/OVMF_VARS_4M", "OVMF/OVMF_VARS_4M.ms", "AAVMF/AAVMF_VARS", "AAVMF/AAVMF_VARS.ms"]
     {
-        server.write(format!("/usr/share/{name}.fd"), certificates::sample(), Durability::Cached);
+        server.write(format!("/usr/share/{name}.fd"), variables::sample(), Durability::Cached);
     }
     // `trilith-network` has no problems, and no load balancers.
     write(REPORT, "{}".to_owned());

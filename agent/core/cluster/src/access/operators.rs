@@ -3,7 +3,6 @@
 
 pub use crate::records::stored::access::RevokedOperator;
 use serde::{Deserialize, Serialize};
-use trilith_types::names::PersonName;
 use utoipa::ToSchema;
 
 /// The file in which `trilith-controller` writes the names of all revoked operators for the agent of its node: a list in

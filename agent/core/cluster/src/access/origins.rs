@@ -8,7 +8,6 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
 use trilith_config::operators::person;
 use trilith_types::names::TokenName;
 

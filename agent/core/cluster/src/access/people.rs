@@ -6,13 +6,13 @@
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use serde::{Deserialize, Serialize};
 use trilith_config::secrets::Secret;
-use trilith_config::secrets::sealing::{Sealed, Sealer};
-use trilith_types::names::{PersonName, hex};
+use trilith_config::secrets::sealing::Sealer;
+use trilith_types::names::hex;
 
 use self::api::{InviteUser, UserState, UserView};
-use super::origins::{Grant, Origin};
+use super::origins::Grant;
+use super::sign_ins;
 use super::tokens::hash;
-use super::{Role, sign_ins};
 use crate::records::format::THIRTEENTH;
 pub use crate::records::stored::access::{Invitation, User};
 use crate::records::stored::vms::Fault;

@@ -3,10 +3,9 @@
 //! They are a kind of record of their own, because older releases would accept a token whose person is deleted.
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
-use serde::{Deserialize, Serialize};
 use trilith_config::cluster_file::api::Oidc;
 use trilith_config::secrets::Secret;
-use trilith_types::names::{PersonName, TokenName, hex};
+use trilith_types::names::hex;
 
 use super::Role;
 use super::origins::{lease_end, tagged};

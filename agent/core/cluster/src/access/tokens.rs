@@ -10,7 +10,7 @@ use trilith_types::names::{TokenName, hex, sha256_hex};
 use utoipa::ToSchema;
 
 use super::Role;
-use super::origins::{Grant, Origin, lease_end};
+use super::origins::{Grant, lease_end};
 use crate::records::Snapshot;
 use crate::records::format::FORMAT;
 pub use crate::records::stored::access::Token;

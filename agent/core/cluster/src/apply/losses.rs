@@ -17,7 +17,6 @@ use trilith_config::cluster_file::{
 };
 use trilith_types::backups::{Schedule, Target};
 use trilith_types::names::Span;
-use trilith_types::networks::Site;
 
 use crate::shutdown::ups::NO_COMMAND;
 
@@ -247,8 +246,8 @@ impl Losses {
 
     /// Names the NFS servers from which the nodes begin to keep VMs, because they have backups.
     fn nfs_servers(&mut self, before: &Config, after: &Config) {
-        let blocked = Site::of(before).nfs;
-        let servers = Site::of(after).nfs.into_iter().filter(|it| !blocked.contains(it));
+        let blocked = before.site().nfs;
+        let servers = after.site().nfs.into_iter().filter(|it| !blocked.contains(it));
         let consequences = servers.map(|server| match server.prefix_len() {
             0 => "lose their NFS mounts from all servers: name the target's server by its address"
                 .to_owned(),

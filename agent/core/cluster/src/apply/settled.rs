@@ -141,7 +141,9 @@ mod tests {
 
     #[test]
     fn a_busy_or_retrying_subject_is_compared_by_its_faults() {
-        let with = |state: &str, steps: &[&str]| planned("osds", state, trilith_golden::faults(&[], steps));
+        let with = |state: &str, steps: &[&str]| {
+            planned("osds", state, trilith_golden::faults(&[], steps))
+        };
         for was in ["running", "retry"] {
             for is in ["retry", "degraded"] {
                 let after = |now| unsettled(&with(was, &["sda"]), &with(is, now), &[], &[]);
@@ -154,9 +156,11 @@ mod tests {
 
     #[test]
     fn a_problem_behind_a_repaired_step_does_not_count_unless_it_is_an_outage() {
-        let before = planned("services", "retry", trilith_golden::faults(&["b.service"], &["/etc/a"]));
+        let before =
+            planned("services", "retry", trilith_golden::faults(&["b.service"], &["/etc/a"]));
         let count = |new: &str| {
-            let now = planned("services", "degraded", trilith_golden::faults(&["b.service", new], &[]));
+            let now =
+                planned("services", "degraded", trilith_golden::faults(&["b.service", new], &[]));
             unsettled(&before, &now, &[], &[]).len()
         };
         assert_eq!(["a.service", "frr.service"].map(count), [0, 1]);

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use trilith_config::cluster_file::{Config, load_bundled};
+use trilith_protocol::configuration::{Offer, OfferQuery};
 use trilith_types::status::{Details, ServiceRole, SubjectStatus};
 
 use super::*;

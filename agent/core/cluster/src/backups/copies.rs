@@ -5,9 +5,8 @@
 //! *postponed*: the leader tries it after all others. A release before format 11 drops all claims when it takes a job over,
 //! which stops the lanes, and copies the remaining VMs alone.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use serde::{Deserialize, Serialize};
 use serde_json::json;
 use trilith_types::names::NodeId;
 

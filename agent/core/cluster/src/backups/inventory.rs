@@ -4,16 +4,15 @@
 //! It has the newest backup of each series. The retention never deletes that one, so only a person's job may remove it.
 //! Older backups are only counted: their number must not fall without a job.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use serde::{Deserialize, Serialize};
 use trilith_protocol::volumes::snapshots::Freeze;
 use trilith_types::backups::{Backups, DAY, Target};
 use trilith_types::names::BackupName;
 use trilith_types::problem::Urgency;
 
 use super::jobs::{Job, Queue, Work};
-use super::{Backup, BackupId, FILES, items};
+use super::{Backup, FILES, items};
 use crate::problems::{Cause, Difference, line, list};
 use crate::records::format::{FORMAT, FOURTEENTH};
 pub use crate::records::stored::backups::inventory::Inventory;

@@ -2,16 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use serde::{Deserialize, Serialize};
 use trilith_types::backups::{Backups, DAY, Target};
-use trilith_types::names::{BackupName, NodeId, VmId, VmName};
-use trilith_types::vms::is_default;
-use utoipa::ToSchema;
+use trilith_types::names::{BackupName, NodeId};
 
-use super::changes::replace::Swap;
-use super::copies::Copies;
 use super::orders::{Lost, Progress};
-use super::restore::Restore;
 use super::{BackupId, proof};
 pub use crate::records::stored::backups::jobs::{Job, JobView, Purpose, Work};
 use crate::vms::tasks::TaskState;

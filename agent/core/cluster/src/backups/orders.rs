@@ -11,7 +11,6 @@ use trilith_config::recovery::Kit;
 use trilith_protocol::volumes::snapshots::Snapshot;
 use trilith_types::backups::Keep;
 use trilith_types::names::BackupName;
-use utoipa::ToSchema;
 
 use super::{BackupId, Header};
 pub use crate::records::stored::backups::{Destination, Progress};

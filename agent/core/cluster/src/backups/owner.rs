@@ -3,7 +3,6 @@
 
 use std::collections::BTreeSet;
 
-use serde::{Deserialize, Serialize};
 use trilith_types::names::BackupName;
 use trilith_types::problem::Urgency;
 

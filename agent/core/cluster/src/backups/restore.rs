@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
 use trilith_types::names::{BadValue, VolumeName};
 use trilith_types::networks::{Port, Records};
 use trilith_types::vms::hardware::FIRST_REVISION;
@@ -12,6 +11,7 @@ use trilith_types::vms::{Nic, Placement, Power, volumes};
 use super::SavedVm;
 use super::api::{RestoreBackup, RestoreDisk};
 use super::orders::Destination;
+use crate::networks::ports::PortChanges as _;
 use crate::records::format::FORMAT;
 pub use crate::records::stored::backups::Restore;
 use crate::vms::Vm;

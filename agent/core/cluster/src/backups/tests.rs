@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use trilith_config::cluster_file;
 use trilith_types::backups::{Backups, DAY};
-use trilith_types::names::NodeId;
+use trilith_types::names::{BadValue, NodeId};
 
 use super::jobs::{self, Job, Queue, Work};
 use super::restore::{Planner, Restore};

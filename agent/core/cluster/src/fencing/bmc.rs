@@ -2,12 +2,10 @@
 //! address in the cluster file, another server would lose its power, and the node would count as
 //! off while it runs.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 pub use crate::records::stored::fencing::{Problems, Server};
-use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use trilith_types::machine_marks::is_placeholder;
 use trilith_types::names::{NodeId, NodeName};
 
 /// The servers of the nodes, as the nodes have reported them.

@@ -5,9 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use trilith_config::cluster_file::availability::Policy;
+use trilith_protocol::keeper::Millis;
 use trilith_protocol::keeper::promise::delay;
-use trilith_protocol::keeper::{Lease, Millis};
-use trilith_types::names::{NodeId, Period};
+use trilith_types::names::NodeId;
 
 use super::Fence;
 

@@ -9,6 +9,7 @@ use trilith_types::names::{MacAddr, NodeName};
 use trilith_types::networks::{Kind, Network, Records};
 use trilith_types::vms::{Nic, UPSTREAM};
 
+use crate::networks::ports::PortChanges as _;
 use crate::records::Refusal::{self, Conflict, Wrong};
 use crate::records::stored::vms::Vm;
 
@@ -61,44 +62,11 @@ fn vlans(nic: &Nic) -> impl Iterator<Item = u16> {
     nic.unfiltered.iter().flat_map(|it| &it.vlans).copied()
 }
 
-impl Records {
-    /// Checks the rate limit and the unfiltered port of a card. Each tagged VLAN must be a network, and so cannot be one of
-    /// the nodes.
-    pub(super) fn check_port(&self, nic: &Nic, network: &Network) -> Result<(), Refusal> {
-        if nic.rate != 0 && !RATES.contains(&nic.rate) {
-            return Err(Wrong("the rate limit of a card is 128 KiB to 8 GiB per second".into()));
-        }
-        if nic.unfiltered.is_none() {
-            return Ok(());
-        }
-        let name = &network.name;
-        let Kind::Bridged { trunk, vlan } = &network.kind else {
-            return Err(Wrong(format!(
-                "an unfiltered port needs a bridged network, and {name} is managed"
-            )));
-        };
-        let reason = match vlans(nic).find(|id| self.beside(network, *id).is_none()) {
-            Some(id) if Some(id) == *vlan => {
-                format!("the card has VLAN {id} without a tag, as its network {name}: leave it out")
-            }
-            Some(id) => format!(
-                "no network has VLAN {id} of the trunk {trunk}: run `trilith network create NAME --trunk {trunk} --vlan {id}`"
-            ),
-            None if nic.groups.is_empty() => return Ok(()),
-            None => "an unfiltered port has no security groups: leave them out".to_owned(),
-        };
-        Err(Wrong(reason))
-    }
-
-    /// Whether a card is in a network, with or without a tag.
-    pub(super) fn reaches(&self, nic: &Nic, name: &str) -> bool {
-        let own = self.networks.get(nic.network.as_str());
-        let mut tagged = vlans(nic).filter_map(|id| self.beside(own?, id));
-        nic.network == name || tagged.any(|it| it.name.as_str() == name)
-    }
-
+/// The unfiltered ports in the records of networks.
+#[easy_ext::ext(UnfilteredPorts)]
+pub impl Records {
     /// The links by which the frames from the unfiltered ports of these VMs enter a bridge.
-    pub fn unfiltered_links<'a>(&self, vms: impl Iterator<Item = &'a Vm>) -> BTreeSet<String> {
+    fn unfiltered_links<'a>(&self, vms: impl Iterator<Item = &'a Vm>) -> BTreeSet<String> {
         let routers = vms.filter(|vm| vm.spec.nics.iter().any(|nic| nic.unfiltered.is_some()));
         let cards = routers.flat_map(|vm| vm.spec.nics.iter().zip(macs(&vm.id, &vm.spec)));
         let mut links = BTreeSet::new();
@@ -112,11 +80,47 @@ impl Records {
     }
 }
 
+/// Checks the rate limit and the unfiltered port of a card. Each tagged VLAN must be a network, and so cannot be one of
+/// the nodes.
+pub(super) fn check_port(records: &Records, nic: &Nic, network: &Network) -> Result<(), Refusal> {
+    if nic.rate != 0 && !RATES.contains(&nic.rate) {
+        return Err(Wrong("the rate limit of a card is 128 KiB to 8 GiB per second".into()));
+    }
+    if nic.unfiltered.is_none() {
+        return Ok(());
+    }
+    let name = &network.name;
+    let Kind::Bridged { trunk, vlan } = &network.kind else {
+        return Err(Wrong(format!(
+            "an unfiltered port needs a bridged network, and {name} is managed"
+        )));
+    };
+    let reason = match vlans(nic).find(|id| records.beside(network, *id).is_none()) {
+        Some(id) if Some(id) == *vlan => {
+            format!("the card has VLAN {id} without a tag, as its network {name}: leave it out")
+        }
+        Some(id) => format!(
+            "no network has VLAN {id} of the trunk {trunk}: run `trilith network create NAME --trunk {trunk} --vlan {id}`"
+        ),
+        None if nic.groups.is_empty() => return Ok(()),
+        None => "an unfiltered port has no security groups: leave them out".to_owned(),
+    };
+    Err(Wrong(reason))
+}
+
+/// Whether a card is in a network, with or without a tag.
+pub(super) fn reaches(records: &Records, nic: &Nic, name: &str) -> bool {
+    let own = records.networks.get(nic.network.as_str());
+    let mut tagged = vlans(nic).filter_map(|id| records.beside(own?, id));
+    nic.network == name || tagged.any(|it| it.name.as_str() == name)
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::networks::changes::ObjectChanges as _;
     use crate::networks::ports::check_macs;
     use crate::networks::sample::{Sample, name};
 

@@ -14,6 +14,8 @@ use trilith_types::networks::{
 use trilith_types::vms::UPSTREAM;
 
 use super::api::{GroupRules, NewNetwork, NewPublic};
+use super::cards::reaches;
+use crate::networks::settings::SettingChanges as _;
 use crate::records::Refusal::{self, Conflict, Missing, Wrong};
 use crate::records::stored::vms::Vm;
 
@@ -48,23 +50,18 @@ fn unused(name: &NetName, user: Option<String>) -> Result<(), Refusal> {
     })
 }
 
-impl Records {
-    /// A number from 1 to `last` that is not in `used`.
-    pub(super) fn free_number(&self, last: u16, used: &BTreeSet<u16>) -> Option<u16> {
-        let begin = u16::try_from(self.counter % u32::from(last)).ok()? + 1;
-        (begin..=last).chain(1..begin).find(|number| !used.contains(number))
-    }
-
+/// Creates and removes tenants, networks, groups and public addresses.
+#[easy_ext::ext(ObjectChanges)]
+pub impl Records {
     /// Creates a tenant.
-    pub fn add_tenant(&mut self, name: &NetName) -> Result<(), Refusal> {
+    fn add_tenant(&mut self, name: &NetName) -> Result<(), Refusal> {
         admit(&self.tenants, ("tenant", name), MOST_NETWORKS)?;
-        self.tenants
-            .insert(name.clone(), Tenant { name: name.clone(), number: self.new_number()? });
+        self.tenants.insert(name.clone(), Tenant { name: name.clone(), number: new_number(self)? });
         Ok(())
     }
 
     /// Removes a tenant that has nothing.
-    pub fn remove_tenant(&mut self, name: &NetName) -> Result<(), Refusal> {
+    fn remove_tenant(&mut self, name: &NetName) -> Result<(), Refusal> {
         self.tenants.remove(name).ok_or_else(|| Missing("tenant", name.to_string()))?;
         let networks = self.networks.values().map(|it| (&it.tenant, "network", &it.name));
         let groups = self.groups.values().map(|it| (&it.tenant, "group", &it.name));
@@ -74,7 +71,7 @@ impl Records {
     }
 
     /// Creates a network.
-    pub fn add_network(
+    fn add_network(
         &mut self,
         name: &NetName,
         request: &NewNetwork,
@@ -86,7 +83,7 @@ impl Records {
             )));
         }
         admit(&self.networks, ("network", name), MOST_NETWORKS)?;
-        let tenant = self.tenant(request.tenant.as_ref())?;
+        let tenant = find_tenant(self, request.tenant.as_ref())?;
         let mut subnets = request.subnets.clone();
         subnets.sort_by_key(|subnet| subnet.net);
         if subnets.windows(2).any(|two| two[0].net.addr().is_ipv4() == two[1].net.addr().is_ipv4())
@@ -94,48 +91,48 @@ impl Records {
             return Err(Wrong("a network has at most one subnet of each address family".into()));
         }
         let kind = match &request.trunk {
-            Some(trunk) => self.bridged(trunk, request, site)?,
-            None => self.managed_kind(request, site)?,
+            Some(trunk) => bridged(self, trunk, request, site)?,
+            None => managed_kind(self, request, site)?,
         };
         for subnet in &mut subnets {
             let first = hosts(subnet.net).next().filter(|_| request.trunk.is_none());
             subnet.gateway = subnet.gateway.or(first);
             check_subnet(subnet, site)?;
         }
-        let (name, number, dns) = (name.clone(), self.new_number()?, request.dns.clone());
+        let (name, number, dns) = (name.clone(), new_number(self)?, request.dns.clone());
         let (domain, reserved, acl) = Default::default();
         let file = request.file.clone();
         let mut network =
             Network { name, number, tenant, kind, subnets, dns, domain, reserved, acl, file };
         network.set_domain(request.domain.as_ref())?;
-        self.check_place(&network, site)?;
+        check_place(self, &network, site)?;
         self.networks.insert(network.name.clone(), network);
         Ok(())
     }
 
     /// Gives a managed network another way out.
-    pub fn set_exit(&mut self, name: &NetName, new: Exit, site: &Site) -> Result<(), Refusal> {
+    fn set_exit(&mut self, name: &NetName, new: Exit, site: &Site) -> Result<(), Refusal> {
         let mut network =
             self.networks.remove(name).ok_or_else(|| Missing("network", name.to_string()))?;
         let Kind::Managed { exit, .. } = &mut network.kind else {
             return Err(Wrong(format!("{name} is bridged: its way out is your router")));
         };
         *exit = new;
-        self.check_place(&network, site)?;
+        check_place(self, &network, site)?;
         self.networks.insert(name.clone(), network);
         Ok(())
     }
 
     /// Removes a network without ports. `vms` includes those in the trash.
-    pub fn remove_network(&mut self, name: &NetName, vms: &[&Vm]) -> Result<(), Refusal> {
+    fn remove_network(&mut self, name: &NetName, vms: &[&Vm]) -> Result<(), Refusal> {
         let user =
-            vms.iter().find(|vm| vm.spec.nics.iter().any(|nic| self.reaches(nic, name.as_str())));
+            vms.iter().find(|vm| vm.spec.nics.iter().any(|nic| reaches(self, nic, name.as_str())));
         self.networks.remove(name).ok_or_else(|| Missing("network", name.to_string()))?;
         unused(name, user.map(|vm| card_of(vm)))
     }
 
     /// Creates a security group, or replaces its rules.
-    pub fn put_group(&mut self, name: &NetName, rules: &GroupRules) -> Result<(), Refusal> {
+    fn put_group(&mut self, name: &NetName, rules: &GroupRules) -> Result<(), Refusal> {
         let GroupRules { tenant, inbound, outbound, file } = rules.clone();
         let file = self.groups.get(name).map_or(file, |old| old.file.clone());
         if rules.file.is_some() && rules.file != file {
@@ -146,7 +143,7 @@ impl Records {
             Some(old) => {
                 return Err(Conflict(format!("{name} is a group of the tenant {}", old.tenant)));
             }
-            None => self.tenant(tenant.as_ref())?,
+            None => find_tenant(self, tenant.as_ref())?,
         };
         admit(&self.groups, ("group", name), MOST_OTHERS)?;
         if inbound.len().max(outbound.len()) > MOST_RULES {
@@ -155,7 +152,7 @@ impl Records {
         for peer in
             inbound.iter().chain(&outbound).filter_map(|rule| rule.group()).filter(|it| *it != name)
         {
-            self.group_of(&tenant, peer)?;
+            group_of(self, &tenant, peer)?;
         }
         self.groups
             .insert(name.clone(), Group { name: name.clone(), tenant, inbound, outbound, file });
@@ -163,7 +160,7 @@ impl Records {
     }
 
     /// Removes a security group that nothing refers to. `vms` includes those in the trash.
-    pub fn remove_group(&mut self, name: &NetName, vms: &[&Vm]) -> Result<(), Refusal> {
+    fn remove_group(&mut self, name: &NetName, vms: &[&Vm]) -> Result<(), Refusal> {
         self.groups.remove(name).ok_or_else(|| Missing("group", name.to_string()))?;
         let member = vms.iter().find(|vm| vm.spec.nics.iter().any(|nic| nic.groups.contains(name)));
         unused(name, member.map(|vm| card_of(vm)))?;
@@ -175,7 +172,7 @@ impl Records {
     }
 
     /// Creates a public address. `vm`: the VM that the request names.
-    pub fn add_public(
+    fn add_public(
         &mut self,
         name: &NetName,
         (request, vm): (&NewPublic, Option<&Vm>),
@@ -186,14 +183,14 @@ impl Records {
         if service.is_some_and(|it| it.port == 0 || it.to == 0) {
             return Err(Wrong("a port is 1 to 65535".into()));
         }
-        let address = request.address.map_or_else(|| self.free_public(site), Ok)?;
+        let address = request.address.map_or_else(|| free_public(self, site), Ok)?;
         if !site.routed.iter().any(|prefix| prefix.contains(&address)) {
             return Err(Wrong(format!(
                 "{address} is in no prefix of `vm_networks.routed` in the cluster file"
             )));
         }
         let (tenant, target) = match (vm, &request.group) {
-            (Some(vm), None) => self.port_like(vm, address)?,
+            (Some(vm), None) => port_like(self, vm, address)?,
             (None, Some(_)) if service.is_none() => {
                 return Err(Wrong("a load balancer needs a port".into()));
             }
@@ -223,174 +220,180 @@ impl Records {
     }
 
     /// Removes a public address.
-    pub fn remove_public(&mut self, name: &NetName) -> Result<(), Refusal> {
+    fn remove_public(&mut self, name: &NetName) -> Result<(), Refusal> {
         self.publics
             .remove(name)
             .map(drop)
             .ok_or_else(|| Missing("public address", name.to_string()))
     }
+}
 
-    /// Refuses a group that a tenant does not have.
-    pub(super) fn group_of(&self, tenant: &NetName, name: &NetName) -> Result<(), Refusal> {
-        let group = self.groups.get(name).filter(|group| group.tenant == *tenant);
-        let reason = || {
-            format!(
-                "the tenant {tenant} has no group {name}: `trilith network group list` shows all groups"
-            )
+/// A number from 1 to `last` that is not in `used`.
+pub(super) fn free_number(records: &Records, last: u16, used: &BTreeSet<u16>) -> Option<u16> {
+    let begin = u16::try_from(records.counter % u32::from(last)).ok()? + 1;
+    (begin..=last).chain(1..begin).find(|number| !used.contains(number))
+}
+
+/// Refuses a group that a tenant does not have.
+pub(super) fn group_of(records: &Records, tenant: &NetName, name: &NetName) -> Result<(), Refusal> {
+    let group = records.groups.get(name).filter(|group| group.tenant == *tenant);
+    let reason = || {
+        format!(
+            "the tenant {tenant} has no group {name}: `trilith network group list` shows all groups"
+        )
+    };
+    group.map(drop).ok_or_else(|| Wrong(reason()))
+}
+
+/// The tenant that a request names, or the default one, which this creates.
+fn find_tenant(records: &mut Records, name: Option<&NetName>) -> Result<NetName, Refusal> {
+    let default = NetName::try_from(DEFAULT_TENANT.to_owned()).map_err(|error| Wrong(error.0))?;
+    let name = name.unwrap_or(&default);
+    match records.tenants.contains_key(name) {
+        true => {}
+        false if *name == default => records.add_tenant(name)?,
+        false => {
+            return Err(Wrong(format!(
+                "there is no tenant {name}: create it with `trilith network tenant create {name}`"
+            )));
+        }
+    }
+    Ok(name.clone())
+}
+
+fn new_number(records: &Records) -> Result<u16, Refusal> {
+    let tenants = records.tenants.values().map(|it| it.number);
+    let used = tenants.chain(records.networks.values().map(|it| it.number)).collect();
+    free_number(records, LAST_NUMBER, &used)
+        .ok_or_else(|| Conflict("all numbers are in use".into()))
+}
+
+fn bridged(
+    records: &Records,
+    trunk: &NetName,
+    request: &NewNetwork,
+    site: &Site,
+) -> Result<Kind, Refusal> {
+    let missing = || {
+        Wrong(format!(
+            "there is no trunk {trunk}: add it to `vm_networks.trunks` in the cluster file"
+        ))
+    };
+    let vlans = &site.trunks.get(trunk).ok_or_else(missing)?.vlans;
+    if !request.vlan.map_or(vlans.is_empty(), |vlan| vlans.iter().any(|it| it.contains(vlan))) {
+        let vlans = vlans.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+        let carries = if vlans.is_empty() {
+            "no VLANs".into()
+        } else {
+            format!("the VLANs {vlans}: choose one")
         };
-        group.map(drop).ok_or_else(|| Wrong(reason()))
+        return Err(Wrong(format!("the trunk {trunk} carries {carries}")));
     }
-
-    /// The tenant that a request names, or the default one, which this creates.
-    fn tenant(&mut self, name: Option<&NetName>) -> Result<NetName, Refusal> {
-        let default =
-            NetName::try_from(DEFAULT_TENANT.to_owned()).map_err(|error| Wrong(error.0))?;
-        let name = name.unwrap_or(&default);
-        match self.tenants.contains_key(name) {
-            true => {}
-            false if *name == default => self.add_tenant(name)?,
-            false => {
-                return Err(Wrong(format!(
-                    "there is no tenant {name}: create it with `trilith network tenant create {name}`"
-                )));
-            }
-        }
-        Ok(name.clone())
+    if request.exit.is_some() {
+        return Err(Wrong("a bridged network has no exit: its way out is your router".into()));
     }
-
-    fn new_number(&self) -> Result<u16, Refusal> {
-        let tenants = self.tenants.values().map(|it| it.number);
-        let used = tenants.chain(self.networks.values().map(|it| it.number)).collect();
-        self.free_number(LAST_NUMBER, &used)
-            .ok_or_else(|| Conflict("all numbers are in use".into()))
+    if request.subnets.is_empty() && !request.dns.is_empty() {
+        return Err(Wrong(
+            "DNS servers need a subnet: without one, the nodes do not answer DHCP".into(),
+        ));
     }
-
-    fn bridged(&self, trunk: &NetName, request: &NewNetwork, site: &Site) -> Result<Kind, Refusal> {
-        let missing = || {
-            Wrong(format!(
-                "there is no trunk {trunk}: add it to `vm_networks.trunks` in the cluster file"
-            ))
-        };
-        let vlans = &site.trunks.get(trunk).ok_or_else(missing)?.vlans;
-        if !request.vlan.map_or(vlans.is_empty(), |vlan| vlans.iter().any(|it| it.contains(vlan))) {
-            let vlans = vlans.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-            let carries = if vlans.is_empty() {
-                "no VLANs".into()
-            } else {
-                format!("the VLANs {vlans}: choose one")
-            };
-            return Err(Wrong(format!("the trunk {trunk} carries {carries}")));
+    let kind = Kind::Bridged { trunk: trunk.clone(), vlan: request.vlan };
+    match records.networks.values().find(|other| other.kind == kind) {
+        Some(other) => {
+            Err(Conflict(format!("the network {} has this trunk and VLAN already", other.name)))
         }
-        if request.exit.is_some() {
-            return Err(Wrong("a bridged network has no exit: its way out is your router".into()));
-        }
-        if request.subnets.is_empty() && !request.dns.is_empty() {
-            return Err(Wrong(
-                "DNS servers need a subnet: without one, the nodes do not answer DHCP".into(),
-            ));
-        }
-        let kind = Kind::Bridged { trunk: trunk.clone(), vlan: request.vlan };
-        match self.networks.values().find(|other| other.kind == kind) {
-            Some(other) => {
-                Err(Conflict(format!("the network {} has this trunk and VLAN already", other.name)))
-            }
-            None => Ok(kind),
-        }
+        None => Ok(kind),
     }
+}
 
-    fn managed_kind(&self, request: &NewNetwork, site: &Site) -> Result<Kind, Refusal> {
-        let reason =
-            "managed networks need IPv4 on the core network `cluster`: use a bridged network";
-        let overlay = site.overlay.ok_or_else(|| Conflict(reason.into()))?;
-        if request.subnets.is_empty() {
-            return Err(Wrong("a managed network needs a subnet, such as 10.20.0.0/24".into()));
-        }
-        if request.vlan.is_some() || !request.dns.is_empty() {
-            return Err(Wrong(
-                "a VLAN and DNS servers are for a bridged network: name its trunk".into(),
-            ));
-        }
-        if overlay.mtu < 1280 && request.subnets.iter().any(|it| it.net.addr().is_ipv6()) {
-            return Err(Conflict("IPv6 needs an MTU of 1330 on the core network `cluster`".into()));
-        }
-        let used = self.networks.values().filter_map(|it| match it.kind {
-            Kind::Managed { vni, .. } => Some(vni),
-            Kind::Bridged { .. } => None,
-        });
-        let used: BTreeSet<u32> = used.collect();
-        let vni = overlay.vnis.all().find(|vni| !used.contains(vni));
-        let vni =
-            vni.ok_or_else(|| Conflict("all VNIs are in use: extend `vm_networks.vnis`".into()))?;
-        let has_nat = site.nat && request.subnets.iter().any(|it| site.has_gateway(it.net.addr()));
-        Ok(Kind::Managed {
-            vni,
-            exit: request.exit.unwrap_or(if has_nat { Exit::Nat } else { Exit::None }),
-        })
+fn managed_kind(records: &Records, request: &NewNetwork, site: &Site) -> Result<Kind, Refusal> {
+    let reason = "managed networks need IPv4 on the core network `cluster`: use a bridged network";
+    let overlay = site.overlay.ok_or_else(|| Conflict(reason.into()))?;
+    if request.subnets.is_empty() {
+        return Err(Wrong("a managed network needs a subnet, such as 10.20.0.0/24".into()));
     }
+    if request.vlan.is_some() || !request.dns.is_empty() {
+        return Err(Wrong(
+            "a VLAN and DNS servers are for a bridged network: name its trunk".into(),
+        ));
+    }
+    if overlay.mtu < 1280 && request.subnets.iter().any(|it| it.net.addr().is_ipv6()) {
+        return Err(Conflict("IPv6 needs an MTU of 1330 on the core network `cluster`".into()));
+    }
+    let used = records.networks.values().filter_map(|it| match it.kind {
+        Kind::Managed { vni, .. } => Some(vni),
+        Kind::Bridged { .. } => None,
+    });
+    let used: BTreeSet<u32> = used.collect();
+    let vni = overlay.vnis.all().find(|vni| !used.contains(vni));
+    let vni =
+        vni.ok_or_else(|| Conflict("all VNIs are in use: extend `vm_networks.vnis`".into()))?;
+    let has_nat = site.nat && request.subnets.iter().any(|it| site.has_gateway(it.net.addr()));
+    Ok(Kind::Managed {
+        vni,
+        exit: request.exit.unwrap_or(if has_nat { Exit::Nat } else { Exit::None }),
+    })
+}
 
-    /// Refuses a managed network whose subnets or exit do not fit to the cluster file and the other records.
-    fn check_place(&self, network: &Network, site: &Site) -> Result<(), Refusal> {
-        let Some(exit) = network.exit() else { return Ok(()) };
-        let mut nets = network.subnets.iter().map(|subnet| subnet.net);
-        if exit == Exit::Nat && !(site.nat && nets.clone().any(|net| site.has_gateway(net.addr())))
-        {
-            return Err(Conflict(
-                "NAT needs `vm_networks.nat`, and a gateway on `upstream`, in the cluster file"
-                    .into(),
-            ));
+/// Refuses a managed network whose subnets or exit do not fit to the cluster file and the other records.
+fn check_place(records: &Records, network: &Network, site: &Site) -> Result<(), Refusal> {
+    let Some(exit) = network.exit() else { return Ok(()) };
+    let mut nets = network.subnets.iter().map(|subnet| subnet.net);
+    if exit == Exit::Nat && !(site.nat && nets.clone().any(|net| site.has_gateway(net.addr()))) {
+        return Err(Conflict(
+            "NAT needs `vm_networks.nat`, and a gateway on `upstream`, in the cluster file".into(),
+        ));
+    }
+    nets.try_for_each(|net| {
+        let routed = site.routed.iter().find(|prefix| overlap(**prefix, net));
+        if exit == Exit::Routed && !routed.is_some_and(|prefix| prefix.contains(&net)) {
+            return Err(Wrong(format!(
+                "{net} is in no prefix of `vm_networks.routed` in the cluster file"
+            )));
         }
-        nets.try_for_each(|net| {
-            let routed = site.routed.iter().find(|prefix| overlap(**prefix, net));
-            if exit == Exit::Routed && !routed.is_some_and(|prefix| prefix.contains(&net)) {
-                return Err(Wrong(format!(
-                    "{net} is in no prefix of `vm_networks.routed` in the cluster file"
-                )));
-            }
-            // A subnet in a routed prefix is unique in the cluster, any other in its tenant.
-            let mut others = self
-                .networks
-                .values()
-                .filter(|it| it.is_managed() && (routed.is_some() || it.tenant == network.tenant));
-            if let Some(other) = others.find(|it| it.subnets.iter().any(|it| overlap(it.net, net)))
-            {
-                return Err(Conflict(format!("{net} overlaps the network {}", other.name)));
-            }
-            let public = self.publics.values().find(|public| net.contains(&public.address));
-            public.map_or(Ok(()), |it| {
-                Err(Conflict(format!("{net} contains the public address {}", it.name)))
-            })
-        })
-    }
-
-    fn free_public(&self, site: &Site) -> Result<IpAddr, Refusal> {
-        let managed = self.networks.values().filter(|network| network.is_managed());
-        let taken: Vec<IpNet> = managed.flat_map(|it| &it.subnets).map(|it| it.net).collect();
-        let used: BTreeSet<IpAddr> = self.publics.values().map(|public| public.address).collect();
-        let free =
-            site.routed.iter().find_map(|net| first_free(*net, &taken, &|it| !used.contains(&it)));
-        free.ok_or_else(|| Conflict("there is no free address: add a prefix to `vm_networks.routed` in the cluster file".into()))
-    }
-
-    /// The first port of a VM in a managed network with the family of an address, and its tenant.
-    fn port_like(&self, vm: &Vm, like: IpAddr) -> Result<(NetName, Target), Refusal> {
-        let ports = self
-            .ports
+        // A subnet in a routed prefix is unique in the cluster, any other in its tenant.
+        let mut others = records
+            .networks
             .values()
-            .filter(|port| port.vm == vm.id && port.address_like(like).is_some());
-        let ports = ports.filter_map(|it| {
-            Some((it, self.networks.get(&it.network).filter(|it| it.is_managed())?))
-        });
-        let found = ports.min_by_key(|(port, _)| port.card);
-        let reason = || {
-            format!(
-                "{} has no card in a managed network with the address family of {like}",
-                vm.name
-            )
-        };
-        found
-            .map(|(port, it)| (it.tenant.clone(), Target::Port(port.mac)))
-            .ok_or_else(|| Conflict(reason()))
-    }
+            .filter(|it| it.is_managed() && (routed.is_some() || it.tenant == network.tenant));
+        if let Some(other) = others.find(|it| it.subnets.iter().any(|it| overlap(it.net, net))) {
+            return Err(Conflict(format!("{net} overlaps the network {}", other.name)));
+        }
+        let public = records.publics.values().find(|public| net.contains(&public.address));
+        public.map_or(Ok(()), |it| {
+            Err(Conflict(format!("{net} contains the public address {}", it.name)))
+        })
+    })
+}
+
+fn free_public(records: &Records, site: &Site) -> Result<IpAddr, Refusal> {
+    let managed = records.networks.values().filter(|network| network.is_managed());
+    let taken: Vec<IpNet> = managed.flat_map(|it| &it.subnets).map(|it| it.net).collect();
+    let used: BTreeSet<IpAddr> = records.publics.values().map(|public| public.address).collect();
+    let free =
+        site.routed.iter().find_map(|net| first_free(*net, &taken, &|it| !used.contains(&it)));
+    free.ok_or_else(|| {
+        Conflict(
+            "there is no free address: add a prefix to `vm_networks.routed` in the cluster file"
+                .into(),
+        )
+    })
+}
+
+/// The first port of a VM in a managed network with the family of an address, and its tenant.
+fn port_like(records: &Records, vm: &Vm, like: IpAddr) -> Result<(NetName, Target), Refusal> {
+    let ports =
+        records.ports.values().filter(|port| port.vm == vm.id && port.address_like(like).is_some());
+    let ports = ports.filter_map(|it| {
+        Some((it, records.networks.get(&it.network).filter(|it| it.is_managed())?))
+    });
+    let found = ports.min_by_key(|(port, _)| port.card);
+    let reason = || {
+        format!("{} has no card in a managed network with the address family of {like}", vm.name)
+    };
+    found
+        .map(|(port, it)| (it.tenant.clone(), Target::Port(port.mac)))
+        .ok_or_else(|| Conflict(reason()))
 }
 
 fn card_of(vm: &Vm) -> String {

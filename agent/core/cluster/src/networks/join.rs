@@ -10,46 +10,24 @@ use trilith_types::vms::{Spec, UPSTREAM};
 
 use crate::records::stored::vms::Vm;
 
-/// The label by which an admin makes a VM a router of the nodes, with the value `on`. Release 0.3 can set it as well.
-const ROUTER: &str = "trilith.router";
 /// The label by which the metadata service has the user data of a VM, with the value `public`.
 const USER_DATA: &str = "trilith.user-data";
 
-impl Spec {
-    /// Whether an admin has made the VM a router of the nodes.
-    pub fn is_router(&self) -> bool {
-        self.has_label(ROUTER, "on")
-    }
-
-    fn has_label(&self, key: &str, value: &str) -> bool {
-        self.labels.iter().any(|label| label.0.as_str() == key && label.1.as_str() == value)
-    }
-
-    /// Makes the VM a router of the nodes only if the VM that it replaces was one.
-    pub fn keep_router_label_of(&mut self, former: Option<&Self>) {
-        self.labels.retain(|key, _| key.as_str() != ROUTER);
-        let labels = former.into_iter().flat_map(|it| it.labels.clone());
-        self.labels.extend(labels.filter(|(key, _)| key.as_str() == ROUTER));
-    }
-}
-
-impl Routing {
-    /// Sorts the NICs of VMs by their records, which no guest can change.
-    fn of<'a>(vms: impl Iterator<Item = &'a Vm>) -> Self {
-        let mut all = Self::default();
-        for vm in vms {
-            let macs = definition::macs(&vm.id, &vm.spec);
-            if vm.spec.is_router() {
-                all.routers.extend(macs);
-            } else if vm.confined {
-                let nics = vm.spec.nics.iter().zip(macs);
-                all.confined.extend(nics.filter(|it| it.0.network == UPSTREAM).map(|it| it.1));
-            } else if macs.len() > 1 {
-                all.candidates.push(macs);
-            }
+/// Sorts the NICs of VMs by their records, which no guest can change.
+fn routing<'a>(vms: impl Iterator<Item = &'a Vm>) -> Routing {
+    let mut all = Routing::default();
+    for vm in vms {
+        let macs = definition::macs(&vm.id, &vm.spec);
+        if vm.spec.is_router() {
+            all.routers.extend(macs);
+        } else if vm.confined {
+            let nics = vm.spec.nics.iter().zip(macs);
+            all.confined.extend(nics.filter(|it| it.0.network == UPSTREAM).map(|it| it.1));
+        } else if macs.len() > 1 {
+            all.candidates.push(macs);
         }
-        all
     }
+    all
 }
 
 /// Whether every program in a VM may read its user data. Without the label, it is only on the seed disk, which only
@@ -58,38 +36,35 @@ fn serves_user_data(spec: &Spec) -> bool {
     spec.has_label(USER_DATA, "public") && !spec.hardware.no_seed && spec.share.is_none()
 }
 
-impl Catalog {
-    /// Joins the records with all VMs, and with the reports of the nodes that are alive.
-    pub fn new<'a>(
-        records: Records,
-        vms: impl Iterator<Item = &'a Vm>,
-        reports: &[&Report],
-    ) -> Self {
-        let vms: BTreeMap<_, _> = vms.map(|vm| (&vm.id, vm)).collect();
-        let card = |port: &Port| {
-            let vm = vms.get(&port.vm)?;
-            let nic = vm.spec.nics.get(port.card)?;
-            let card = Card {
-                name: vm.name.clone(),
-                groups: nic.groups.clone(),
-                sriov: nic.sriov,
-                unfiltered: nic.unfiltered.clone(),
-                rate: nic.rate,
-                no_balancer: nic.no_balancer,
-                user_data: serves_user_data(&vm.spec),
-                keys: vm.keys.clone(),
-                node: vm.place.start.as_ref().map(|_| vm.place.node),
-                healthy: BTreeSet::new(),
-                deleted: vm.kept_until.is_some(),
-            };
-            Some((port.mac, card))
+/// Joins the records with all VMs, and with the reports of the nodes that are alive.
+pub fn catalog<'a>(
+    records: Records,
+    vms: impl Iterator<Item = &'a Vm>,
+    reports: &[&Report],
+) -> Catalog {
+    let vms: BTreeMap<_, _> = vms.map(|vm| (&vm.id, vm)).collect();
+    let card = |port: &Port| {
+        let vm = vms.get(&port.vm)?;
+        let nic = vm.spec.nics.get(port.card)?;
+        let card = Card {
+            name: vm.name.clone(),
+            groups: nic.groups.clone(),
+            sriov: nic.sriov,
+            unfiltered: nic.unfiltered.clone(),
+            rate: nic.rate,
+            no_balancer: nic.no_balancer,
+            user_data: serves_user_data(&vm.spec),
+            keys: vm.keys.clone(),
+            node: vm.place.start.as_ref().map(|_| vm.place.node),
+            healthy: BTreeSet::new(),
+            deleted: vm.kept_until.is_some(),
         };
-        let mut cards: BTreeMap<MacAddr, Card> = records.ports.values().filter_map(card).collect();
-        let healthy = reports.iter().flat_map(|report| &report.healthy);
-        for (name, mac) in healthy.flat_map(|(name, macs)| macs.iter().map(move |mac| (name, mac)))
-        {
-            cards.entry(*mac).and_modify(|card| card.healthy.extend([name.clone()]));
-        }
-        Self { records, cards, routing: Routing::of(vms.values().copied()) }
+        Some((port.mac, card))
+    };
+    let mut cards: BTreeMap<MacAddr, Card> = records.ports.values().filter_map(card).collect();
+    let healthy = reports.iter().flat_map(|report| &report.healthy);
+    for (name, mac) in healthy.flat_map(|(name, macs)| macs.iter().map(move |mac| (name, mac))) {
+        cards.entry(*mac).and_modify(|card| card.healthy.extend([name.clone()]));
     }
+    Catalog { records, cards, routing: routing(vms.values().copied()) }
 }

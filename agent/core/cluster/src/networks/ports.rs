@@ -9,7 +9,8 @@ use trilith_types::networks::addresses::{hosts, is_host};
 use trilith_types::networks::{Kind, Network, Port, Public, Records, Subnet, Target};
 use trilith_types::vms::{Nic, UPSTREAM};
 
-use super::cards::tap_address;
+use super::cards::{check_port, tap_address};
+use super::changes::{free_number, group_of};
 use crate::records::Refusal::{self, Conflict, Wrong};
 use crate::records::stored::vms::Vm;
 
@@ -18,14 +19,16 @@ pub const MOST: usize = 5000;
 /// Maximum of security groups of a port.
 pub const MOST_GROUPS: usize = 16;
 
-impl Records {
+/// Gives the NICs of VMs their ports.
+#[easy_ext::ext(PortChanges)]
+pub impl Records {
     /// Makes the ports of a VM match its cards. A port keeps its addresses unless the card asks for others.
     ///
     /// # Errors
     /// A card names something that does not exist, or an address that is not free. The caller discards the records.
-    pub fn connect(&mut self, vm: &Vm) -> Result<(), Refusal> {
+    fn connect(&mut self, vm: &Vm) -> Result<(), Refusal> {
         let cards: Vec<_> = vm.spec.nics.iter().zip(macs(&vm.id, &vm.spec)).collect();
-        cards.iter().try_for_each(|(nic, mac)| self.keep_publics(nic, *mac))?;
+        cards.iter().try_for_each(|(nic, mac)| keep_publics(self, nic, *mac))?;
         self.ports.retain(|_, it| {
             it.vm != vm.id
                 || cards
@@ -49,11 +52,11 @@ impl Records {
                 )));
             }
             let wanted = nic.addresses.iter().chain(old.iter().flat_map(|it| &it.addresses));
-            let addresses = self.addresses(network, mac, wanted.copied().collect())?;
+            let addresses = addresses(self, network, mac, wanted.copied().collect())?;
             let numbers = self.ports.values().map(|port| port.number);
             let number = old
                 .map(|old| old.number)
-                .or_else(|| self.free_number(u16::MAX, &numbers.collect()));
+                .or_else(|| free_number(self, u16::MAX, &numbers.collect()));
             let number =
                 number.ok_or_else(|| Conflict("all numbers of ports are in use".into()))?;
             let network = network.name.clone();
@@ -63,57 +66,11 @@ impl Records {
         Ok(())
     }
 
-    /// Refuses another network for a card if a public address could no longer lead to the card.
-    fn keep_publics(&self, nic: &Nic, mac: MacAddr) -> Result<(), Refusal> {
-        if self.ports.get(&mac).is_none_or(|old| old.network.as_str() == nic.network) {
-            return Ok(());
-        }
-        let network = self.networks.get(nic.network.as_str()).filter(|it| it.is_managed());
-        let fits = |public: &Public| {
-            let is_alike = |it: &Subnet| it.net.addr().is_ipv4() == public.address.is_ipv4();
-            network.is_some_and(|it| it.tenant == public.tenant && it.subnets.iter().any(is_alike))
-        };
-        let lost = self.publics.values().find(|it| it.target == Target::Port(mac) && !fits(it));
-        lost.map_or(Ok(()), |it| {
-            Err(Conflict(format!(
-                "the public address {} cannot lead to a card in {}: delete it first",
-                it.name, nic.network
-            )))
-        })
-    }
-
-    /// One address in each subnet for a card without a port.
-    fn addresses(
-        &self,
-        network: &Network,
-        mac: MacAddr,
-        mut wanted: Vec<IpAddr>,
-    ) -> Result<Vec<IpAddr>, Refusal> {
-        let reserved = |is_own| {
-            network
-                .reserved
-                .iter()
-                .filter(move |it| (it.mac == Some(mac)) == is_own)
-                .map(|it| it.address)
-        };
-        if let Some(address) = reserved(false).find(|it| wanted.contains(it)) {
-            return Err(Conflict(format!(
-                "{address} is reserved: `trilith network release {} {address}` frees it",
-                network.name
-            )));
-        }
-        wanted.extend(reserved(true));
-        let ports = self.ports.values().filter(|port| port.network == network.name);
-        let used =
-            ports.flat_map(|port| port.addresses.iter().copied()).chain(reserved(false)).collect();
-        network.subnets.iter().map(|subnet| address(network, subnet, &wanted, &used)).collect()
-    }
-
     /// Returns the network of a card that is not in `upstream`.
     ///
     /// # Errors
     /// The network or a group does not exist, or an address is not in the network.
-    pub fn check_card(&self, nic: &Nic) -> Result<&Network, Refusal> {
+    fn check_card(&self, nic: &Nic) -> Result<&Network, Refusal> {
         let reason = || {
             format!(
                 "there is no network {:?}: `trilith network list` shows all networks",
@@ -127,8 +84,8 @@ impl Records {
         if nic.sriov.is_some() {
             check_function(nic, network)?;
         }
-        self.check_port(nic, network)?;
-        nic.groups.iter().try_for_each(|group| self.group_of(&network.tenant, group))?;
+        check_port(self, nic, network)?;
+        nic.groups.iter().try_for_each(|group| group_of(self, &network.tenant, group))?;
         let mut families = BTreeSet::new();
         for address in nic.addresses.iter().copied() {
             let fits = |it: &Subnet| is_host(it.net, address) && it.gateway != Some(address);
@@ -144,6 +101,52 @@ impl Records {
         }
         Ok(network)
     }
+}
+
+/// Refuses another network for a card if a public address could no longer lead to the card.
+fn keep_publics(records: &Records, nic: &Nic, mac: MacAddr) -> Result<(), Refusal> {
+    if records.ports.get(&mac).is_none_or(|old| old.network.as_str() == nic.network) {
+        return Ok(());
+    }
+    let network = records.networks.get(nic.network.as_str()).filter(|it| it.is_managed());
+    let fits = |public: &Public| {
+        let is_alike = |it: &Subnet| it.net.addr().is_ipv4() == public.address.is_ipv4();
+        network.is_some_and(|it| it.tenant == public.tenant && it.subnets.iter().any(is_alike))
+    };
+    let lost = records.publics.values().find(|it| it.target == Target::Port(mac) && !fits(it));
+    lost.map_or(Ok(()), |it| {
+        Err(Conflict(format!(
+            "the public address {} cannot lead to a card in {}: delete it first",
+            it.name, nic.network
+        )))
+    })
+}
+
+/// One address in each subnet for a card without a port.
+fn addresses(
+    records: &Records,
+    network: &Network,
+    mac: MacAddr,
+    mut wanted: Vec<IpAddr>,
+) -> Result<Vec<IpAddr>, Refusal> {
+    let reserved = |is_own| {
+        network
+            .reserved
+            .iter()
+            .filter(move |it| (it.mac == Some(mac)) == is_own)
+            .map(|it| it.address)
+    };
+    if let Some(address) = reserved(false).find(|it| wanted.contains(it)) {
+        return Err(Conflict(format!(
+            "{address} is reserved: `trilith network release {} {address}` frees it",
+            network.name
+        )));
+    }
+    wanted.extend(reserved(true));
+    let ports = records.ports.values().filter(|port| port.network == network.name);
+    let used =
+        ports.flat_map(|port| port.addresses.iter().copied()).chain(reserved(false)).collect();
+    network.subnets.iter().map(|subnet| address(network, subnet, &wanted, &used)).collect()
 }
 
 /// Refuses changed VMs with an Ethernet address that another card has. `all`: the present VMs, also those in the trash.

@@ -7,15 +7,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use serde::{Deserialize, Serialize};
 use trilith_config::cluster_file::dns::Publish;
 use trilith_types::dns::{
     A, AAAA, CNAME, DNAME, Data, NS, PTR, TXT, Update, Zone, domains, lookup, reverse, zone_of,
 };
 use trilith_types::names::{DomainName, InstallationId, NetName};
-use trilith_types::problem::Urgency;
 
-use crate::problems::{Cause, Difference};
 pub use crate::records::stored::networks::Published;
 use crate::records::{Kind, Snapshot};
 

@@ -1,5 +1,11 @@
 //! A cluster with networks and VMs, for tests.
-#![allow(clippy::expect_used, clippy::unwrap_used, clippy::missing_panics_doc, missing_docs, reason = "only tests use this")]
+#![allow(
+    clippy::expect_used,
+    clippy::unwrap_used,
+    clippy::missing_panics_doc,
+    missing_docs,
+    reason = "only tests use this"
+)]
 
 use serde_json::{Value, json};
 use trilith_config::cluster_file::{self, Config};
@@ -8,6 +14,9 @@ use trilith_types::names::{MacAddr, NetName};
 use trilith_types::networks::catalog::{Catalog, Report};
 use trilith_types::networks::{Records, Site};
 
+use crate::networks::changes::ObjectChanges as _;
+use crate::networks::join;
+use crate::networks::ports::PortChanges as _;
 use crate::records::Refusal;
 use crate::records::stored::vms::{Start, Vm};
 
@@ -33,7 +42,7 @@ impl Sample {
     pub fn empty() -> Self {
         let config = cluster_file::load(CLUSTER).unwrap();
         Self {
-            site: Site::of(&config),
+            site: config.site(),
             config,
             records: Records::default(),
             vms: Vec::new(),
@@ -135,6 +144,6 @@ impl Sample {
     }
 
     pub fn catalog(&self) -> Catalog {
-        Catalog::new(self.records.clone(), self.vms.iter(), &[&self.report])
+        join::catalog(self.records.clone(), self.vms.iter(), &[&self.report])
     }
 }

@@ -9,6 +9,7 @@ use trilith_types::networks::{Exit, Network, Records, Reservation, Site};
 
 use super::api::{ChangeNetwork, NewAclRule};
 use super::changes::MOST_RULES;
+use crate::networks::changes::ObjectChanges as _;
 use crate::records::Refusal::{self, Conflict, Missing, Wrong};
 use crate::records::format::{EIGHTH, SIXTH, THIRTEENTH};
 
@@ -17,9 +18,11 @@ const MOST_RESERVED: usize = 1000;
 /// The longest domain. With the name of a VM, it must fit into the smallest answer of DHCP.
 const LONGEST_DOMAIN: usize = 72;
 
-impl Records {
+/// The settings of the networks in the records.
+#[easy_ext::ext(NetworkSettings)]
+pub impl Records {
     /// The format that all nodes must know to apply these records.
-    pub fn format(&self) -> u16 {
+    fn format(&self) -> u16 {
         if self.networks.values().any(|it| it.file.is_some())
             || self.groups.values().any(|it| it.file.is_some())
         {
@@ -31,7 +34,7 @@ impl Records {
     }
 
     /// The settings that a network has unless a request names others.
-    pub fn usual_settings(&self, name: &NetName, site: &Site) -> ChangeNetwork {
+    fn usual_settings(&self, name: &NetName, site: &Site) -> ChangeNetwork {
         let mut subnets = self.networks.get(name).into_iter().flat_map(|it| &it.subnets);
         let has_nat = site.nat && subnets.any(|it| site.has_gateway(it.net.addr()));
         ChangeNetwork {
@@ -43,7 +46,7 @@ impl Records {
     }
 
     /// Replaces the settings of a network that a request has.
-    pub fn change_network(
+    fn change_network(
         &mut self,
         name: &NetName,
         change: &ChangeNetwork,
@@ -66,12 +69,12 @@ impl Records {
     }
 
     /// Finds a network, to change it.
-    pub fn network_mut(&mut self, name: &NetName) -> Result<&mut Network, Refusal> {
+    fn network_mut(&mut self, name: &NetName) -> Result<&mut Network, Refusal> {
         self.networks.get_mut(name).ok_or_else(|| Missing("network", name.to_string()))
     }
 
     /// Reserves an address. A repetition changes nothing.
-    pub fn reserve(&mut self, name: &NetName, new: Reservation) -> Result<(), Refusal> {
+    fn reserve(&mut self, name: &NetName, new: Reservation) -> Result<(), Refusal> {
         let Reservation { address, mac } = new;
         let ports = self.ports.values().filter(|it| it.network == *name);
         let mut others: Vec<_> = ports
@@ -110,17 +113,19 @@ impl Records {
     }
 }
 
-impl Network {
+/// Changes the settings of one network.
+#[easy_ext::ext(SettingChanges)]
+pub impl Network {
     /// Ends a reservation. A port that has the address keeps it.
-    pub fn release(&mut self, address: IpAddr) -> Result<(), Refusal> {
+    fn release(&mut self, address: IpAddr) -> Result<(), Refusal> {
         let found = self.reserved.extract_if(.., |it| it.address == address).next();
         found.map(drop).ok_or_else(|| Missing("reservation of", address.to_string()))
     }
 
     /// Sets the DNS domain; `None` changes nothing.
-    pub fn set_domain(&mut self, domain: Option<&DomainName>) -> Result<(), Refusal> {
+    fn set_domain(&mut self, domain: Option<&DomainName>) -> Result<(), Refusal> {
         let Some(domain) = domain else { return Ok(()) };
-        self.require_managed("your DNS server has its names")?;
+        require_managed(self, "your DNS server has its names")?;
         let network =
             domain.as_str().strip_suffix(&format!(".{DOMAIN}")).filter(|it| !it.contains('.'));
         if network.is_some_and(|it| it != self.name.as_str()) {
@@ -138,8 +143,8 @@ impl Network {
     }
 
     /// Adds a rule to the ACL.
-    pub fn add_rule(&mut self, NewAclRule { rule, before }: &NewAclRule) -> Result<(), Refusal> {
-        self.require_managed("filter at your router, or use security groups")?;
+    fn add_rule(&mut self, NewAclRule { rule, before }: &NewAclRule) -> Result<(), Refusal> {
+        require_managed(self, "filter at your router, or use security groups")?;
         if let Some(net) = rule.from.into_iter().chain(rule.to).find(|it| *it != it.trunc()) {
             return Err(Wrong(format!("{net} has host bits; write {}", net.trunc())));
         }
@@ -150,7 +155,7 @@ impl Network {
         {
             return Err(Wrong("both prefixes of a rule must have the same address family".into()));
         }
-        if self.position(&rule.name).is_ok() {
+        if position(self, &rule.name).is_ok() {
             return Err(Conflict(format!(
                 "there is a rule {} already: choose another name",
                 rule.name
@@ -161,26 +166,28 @@ impl Network {
                 "an ACL has at most {MOST_RULES} rules in each direction"
             )));
         }
-        let at = before.as_ref().map_or(Ok(self.acl.len()), |it| self.position(it))?;
+        let at = before.as_ref().map_or(Ok(self.acl.len()), |it| position(self, it))?;
         self.acl.insert(at, rule.clone());
         Ok(())
     }
 
     /// Removes a rule from the ACL.
-    pub fn remove_rule(&mut self, name: &NetName) -> Result<(), Refusal> {
-        self.position(name).map(|at| drop(self.acl.remove(at)))
+    fn remove_rule(&mut self, name: &NetName) -> Result<(), Refusal> {
+        position(self, name).map(|at| drop(self.acl.remove(at)))
     }
+}
 
-    fn position(&self, rule: &NetName) -> Result<usize, Refusal> {
-        self.acl
-            .iter()
-            .position(|it| it.name == *rule)
-            .ok_or_else(|| Missing("rule", rule.to_string()))
-    }
+fn position(network: &Network, rule: &NetName) -> Result<usize, Refusal> {
+    network
+        .acl
+        .iter()
+        .position(|it| it.name == *rule)
+        .ok_or_else(|| Missing("rule", rule.to_string()))
+}
 
-    fn require_managed(&self, advice: &str) -> Result<(), Refusal> {
-        self.is_managed()
-            .then_some(())
-            .ok_or_else(|| Wrong(format!("{} is bridged: {advice}", self.name)))
-    }
+fn require_managed(network: &Network, advice: &str) -> Result<(), Refusal> {
+    network
+        .is_managed()
+        .then_some(())
+        .ok_or_else(|| Wrong(format!("{} is bridged: {advice}", network.name)))
 }

@@ -4,12 +4,14 @@ use std::fmt::Write as _;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use trilith_config::{cluster_file, operators};
+use trilith_types::networks::Records;
 use trilith_types::networks::rules::Rule;
-use trilith_types::networks::{Records, Site};
 
 use super::explain::{World, explain};
 use super::sample::{CLUSTER, Sample, name};
 use super::*;
+use crate::networks::changes::ObjectChanges as _;
+use crate::networks::settings::{NetworkSettings as _, SettingChanges as _};
 use crate::records::{Kind, Snapshot};
 
 fn addresses(sample: &Sample, vm: &str) -> Vec<String> {
@@ -190,10 +192,7 @@ fn the_cluster_file_keeps_vms_out_of_core_networks() {
 #[test]
 fn only_a_nic_has_virtual_functions() {
     let file = CLUSTER.replace("[100-199]", "[100-199], virtual_functions: 4");
-    assert_eq!(
-        Site::of(&cluster_file::load(&file).unwrap()).functions(),
-        [(name("lan"), 4)].into()
-    );
+    assert_eq!(cluster_file::load(&file).unwrap().site().functions(), [(name("lan"), 4)].into());
     let bond = file.replace(
         "  trunk0: {nic: {name: trunk0",
         "  trunk0: {bond: {mode: active-backup, ports: [one]}}\n  one: {nic: {name: eth9",

@@ -11,7 +11,7 @@ use trilith_types::names::{NodeId, NodeName};
 use trilith_types::problem::Urgency;
 
 use super::{Answers, Recorded};
-use crate::problems::{Attention, Cause, Difference, line};
+use crate::problems::{Attention, Cause, Difference};
 
 pub mod copy; // the copy of the records in Ceph
 pub mod findings; // VMs that endanger their nodes

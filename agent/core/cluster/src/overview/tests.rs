@@ -7,6 +7,7 @@ use trilith_types::status::{
 
 use super::*;
 use crate::fencing::Hold;
+use crate::problems::Cause;
 use crate::rollout::{Health, Hours, Member, Silence};
 
 /// 2026-11-21 00:00 UTC.

@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use trilith_types::backups::DAY;
 
 use super::{Round, Seal};
 use crate::backups::orders::Destination;

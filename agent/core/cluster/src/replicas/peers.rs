@@ -1,6 +1,6 @@
 //! Paired clusters. One cluster invites, and the other one joins. Only the second one opens connections, so it can be behind NAT.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
@@ -9,7 +9,6 @@ use trilith_config::secrets::Secret;
 use trilith_node::ports::REPLICATION;
 use trilith_types::backups::DAY;
 use trilith_types::names::{BadValue, ClusterName, Host, NodeId, sha256_hex};
-use utoipa::ToSchema;
 
 use crate::records::format::FORMAT;
 pub use crate::records::stored::replicas::peers::{Peer, PeerRules, WithoutPeer};

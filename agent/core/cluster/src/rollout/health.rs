@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use trilith_protocol::drain::Move;
 use trilith_types::names::NodeId;
 
 use super::majors::ceph::Versions;

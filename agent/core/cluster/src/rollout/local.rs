@@ -162,7 +162,9 @@ pub fn permitted(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::rollout::Phase;
     use crate::rollout::{RequestState, View, outage, safety};
+    use crate::vms::decision::tests::id;
     use trilith_types::status::hosting::Hosting;
     use trilith_types::status::trial::{Spent, Verdict};
     use trilith_types::status::{Details, SubjectStatus};

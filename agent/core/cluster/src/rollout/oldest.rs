@@ -29,7 +29,9 @@ pub struct TooOld {
 }
 
 /// Refuses the nodes whose newest record format shows that they are too old.
-pub fn check_nodes<'a>(formats: impl IntoIterator<Item = (&'a NodeName, u16)>) -> Result<(), TooOld> {
+pub fn check_nodes<'a>(
+    formats: impl IntoIterator<Item = (&'a NodeName, u16)>,
+) -> Result<(), TooOld> {
     let old = formats.into_iter().filter(|(_, format)| *format < FORMAT);
     let nodes: Vec<NodeName> = old.map(|(name, _)| name.clone()).collect();
     if nodes.is_empty() { Ok(()) } else { Err(TooOld { nodes }) }

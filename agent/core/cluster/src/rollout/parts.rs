@@ -258,7 +258,7 @@ mod tests {
     #[test]
     fn texts_for_people_are_not_read() {
         let mut libvirt = SubjectStatus::waiting("", 0);
-        libvirt.state = State::Converged;
+        libvirt.state = trilith_types::status::State::Converged;
         libvirt.details = serde_json::from_value(serde_json::json!({
             "values": {},
             "more": {"machines": "0 running, 0 defined", "libvirt": "1", "qemu": "1"},

@@ -1,7 +1,6 @@
 //! The rules for shares, beyond those for all VMs.
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, SocketAddr};
 
 use ipnet::IpNet;
 use trilith_config::secrets::Secret;
@@ -9,11 +8,9 @@ use trilith_types::architecture::Architecture;
 use trilith_types::names::VmId;
 use trilith_types::vms::hardware::Bus;
 use trilith_types::vms::share::{ShareKind, ShareSpec};
-use trilith_types::vms::startup::is_of_a_vm;
 use trilith_types::vms::{Disk, Firmware, Nic, Power, Spec, UPSTREAM, is_default};
 
 use super::{ChangeShare, CreateShare, SERVING, ShareView, configuration, find, gateways};
-use crate::overview::{NodeState, Overview, RolloutState};
 use crate::records::{Refusal, Snapshot};
 use crate::vms::api::{ChangeVm, CreateVms, Fault, SeedRequest};
 use crate::vms::changes::gateways::{CHOOSE, LEAST, check_address};

@@ -1,9 +1,7 @@
 //! The reasons why a UPS with mains power would not protect the site at the next failure.
 
-use serde::{Deserialize, Serialize};
 use trilith_types::problem::Urgency;
 use trilith_types::status::text::span;
-use utoipa::ToSchema;
 
 use super::site::{NODES, duration};
 use super::ups::{Reading, STEADY};

@@ -8,13 +8,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::{Deserialize, Serialize};
 use trilith_config::cluster_file::availability::Policy;
 use trilith_protocol::shutdown;
 use trilith_protocol::shutdown::wait::STALLED;
-use trilith_types::names::{NodeId, NodeName, VmName};
+use trilith_types::names::{NodeId, NodeName};
 use trilith_types::vms::Power;
-use utoipa::ToSchema;
 
 use super::ups::{LOST, Reading, Supply};
 use crate::records::format::NEWEST;

@@ -1,11 +1,12 @@
 use std::collections::BTreeSet;
 
 use trilith_protocol::drain::Progress;
-use trilith_protocol::shutdown::WHILE_WRITING;
 use trilith_protocol::shutdown::wait::{IDLE, MOMENT, SILENCE, STALLED, Wait};
+use trilith_protocol::shutdown::{Answer, WHILE_WRITING};
 use trilith_types::networks::Named;
 use trilith_types::status::hosting::Hosting;
 use trilith_types::vms::features::Features;
+use trilith_types::vms::{Ended, RunState};
 
 use super::*;
 use crate::vms::decision::tests::{id, node, started, view};

@@ -2,9 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use serde::{Deserialize, Serialize};
 use trilith_node::render::rollout::settings::{UpsEntry, UpsSource};
-use utoipa::ToSchema;
 
 use super::flaws::Flaw;
 use super::nut::Dump;

@@ -1,4 +1,4 @@
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use trilith_types::networks::Named;
 use trilith_types::status::hosting::Hosting;

@@ -1,6 +1,7 @@
 use serde_json::json;
 use trilith_config::cluster_file::load;
 use trilith_protocol::volumes::Command;
+use trilith_protocol::volumes::object_map::ObjectMap;
 use trilith_types::backups::DAY;
 use trilith_types::vms::{Disk, Power};
 

@@ -9,8 +9,8 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use trilith_types::names::{
-    ClusterName, INSTEAD, ImageName, LabelKey, LabelValue, NodeId, NodeName, SnapshotName, SshKey,
-    VmId, VmName, VolumeName,
+    ClusterName, ImageName, LabelKey, LabelValue, NodeId, NodeName, SnapshotName, SshKey, VmId,
+    VmName, VolumeName,
 };
 use trilith_types::patch::replacing;
 use trilith_types::vms::{Power, Spec, is_default};

@@ -12,7 +12,7 @@ use super::api::check::Known;
 use super::api::view::Nodes;
 use super::tasks::{self, Goal, Task};
 use crate::networks::cards::check_nodes;
-use crate::networks::ports::check_macs;
+use crate::networks::ports::{PortChanges as _, check_macs};
 use crate::records::{Key, Refusal, Snapshot, Transaction, format};
 use restores::permits;
 

@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use trilith_types::names::NodeId;
-use trilith_types::status::hosting::Hosting;
 use trilith_types::vms::features::Features;
 use utoipa::ToSchema;
 

@@ -29,18 +29,19 @@ mod tests {
     use crate::vms::decision::tests::{node, started, view, vm};
     use crate::vms::decision::{Stop, next};
 
-#[test]
-fn a_clock_that_is_ahead_purges_no_vm_and_cuts_no_shutdown() {
-    let deleted = Vm { volumes: Volumes::Deleted, kept_until: Some(1100), ..vm(Power::Off) };
-    let mut stopping = started(Power::Off);
-    stopping.history.stop = Some(Stop { since: Some(1000), limit: Some(100), ..Stop::default() });
-    for (vm, state) in [(deleted, None), (stopping, Some(RunState::Running))] {
-        let view = View { now: 9000, ..view(&vm, [node(1, "boot1", state)]) };
-        let steps = |steady| {
-            let time = Time { now: 9000, passed: 1000 + steady, confirmed: 9000, steady };
-            permitted(time, next(&view), &view).len()
-        };
-        assert_eq!((next(&view).len(), steps(99), steps(100)), (1, 0, 1));
+    #[test]
+    fn a_clock_that_is_ahead_purges_no_vm_and_cuts_no_shutdown() {
+        let deleted = Vm { volumes: Volumes::Deleted, kept_until: Some(1100), ..vm(Power::Off) };
+        let mut stopping = started(Power::Off);
+        stopping.history.stop =
+            Some(Stop { since: Some(1000), limit: Some(100), ..Stop::default() });
+        for (vm, state) in [(deleted, None), (stopping, Some(RunState::Running))] {
+            let view = View { now: 9000, ..view(&vm, [node(1, "boot1", state)]) };
+            let steps = |steady| {
+                let time = Time { now: 9000, passed: 1000 + steady, confirmed: 9000, steady };
+                permitted(time, next(&view), &view).len()
+            };
+            assert_eq!((next(&view).len(), steps(99), steps(100)), (1, 0, 1));
+        }
     }
-}
 }

@@ -9,15 +9,12 @@
 //!
 //! If the start of the VM ends before 3, the new volume is removed. While a VM is off, the controller copies the disk itself.
 
-use serde::{Deserialize, Serialize};
 use trilith_protocol::volumes::Command;
 use trilith_protocol::volumes::groups::GroupCommand;
-use trilith_types::names::TaskId;
 use trilith_types::vms::live::{Live, MirrorOrder, Phase};
-use trilith_types::vms::{Disk, volumes};
+use trilith_types::vms::volumes;
 
 use super::decision::View;
-use super::tasks::TaskState;
 use super::volume::Volume;
 use super::{Vm, Volumes};
 use crate::records::format::NEWEST;

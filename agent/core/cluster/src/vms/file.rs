@@ -12,10 +12,8 @@ use trilith_types::networks::{Exit, Reservation, Subnet};
 use trilith_types::vms::{Power, Spec, is_default};
 use utoipa::{OpenApi, ToSchema};
 
-/// The label of a VM with the name of the file that manages it.
-pub const OWNER: &str = "trilith.file";
-/// The label of a VM with a keyed digest of the settings for cloud-init that its file has given it.
-pub const SEED: &str = "trilith.seed";
+pub use trilith_types::vms::identity::{OWNER, SEED};
+
 /// The header of an upload with the value for [`super::Image::source`].
 pub const SOURCE: &str = "trilith-source";
 
@@ -183,18 +181,4 @@ struct Types;
 /// The JSON schemas of all types in a file, by name, as in an OpenAPI document.
 pub fn schemas() -> Value {
     json!(Types::openapi())["components"]["schemas"].take()
-}
-
-impl Spec {
-    /// Gives a VM to the file of the VM that it replaces, or to none.
-    pub fn keep_file_of(&mut self, former: Option<&Self>) {
-        self.labels.retain(|key, _| key.as_str() != OWNER);
-        let labels = former.into_iter().flat_map(|it| it.labels.clone());
-        self.labels.extend(labels.filter(|(key, _)| key.as_str() == OWNER));
-    }
-
-    /// Removes the labels that tie a VM to a file.
-    pub fn disown_file(&mut self) {
-        self.labels.retain(|key, _| ![OWNER, SEED].contains(&key.as_str()));
-    }
 }

@@ -16,11 +16,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
 use trilith_protocol::drain::{Move, Progress, State};
 use trilith_types::names::{NodeId, NodeName, VmId, VmName};
-use trilith_types::vms::{Power, is_default};
-use utoipa::ToSchema;
+use trilith_types::vms::Power;
 
 use super::decision::{self, NodeView, View};
 use super::placement::rollout::Records;
@@ -28,8 +26,6 @@ use super::{Vm, Volumes};
 use crate::keepers::Keepers;
 use crate::records::format::NEWEST;
 pub use crate::records::stored::vms::moves::{Fallback, Moving};
-use crate::rollout::NodeUpgrade;
-use crate::rollout::local::permitted;
 
 /// What people have requested of a node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -148,7 +144,6 @@ pub(super) fn settle(vm: &mut Vm, view: &View) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rollout::Phase;
     use crate::vms::decision::tests::{id, vm};
     use crate::vms::{Place, Start};
 
@@ -178,7 +173,6 @@ mod tests {
         assert!(moves(Vm { power: Power::Off, ..vm }, "boot1").is_empty());
         assert!(moves(running(), "boot1").is_empty());
     }
-
 
     #[test]
     fn progress_is_reported_only_for_the_present_request() {

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use trilith_protocol::volumes::Command;
 use trilith_protocol::volumes::groups::GroupCommand;
-use trilith_protocol::volumes::snapshots::{Freeze, Snapshot};
+use trilith_protocol::volumes::snapshots::Snapshot;
 use trilith_types::names::{NodeId, SnapshotName, VolumeId};
 use trilith_types::vms::hardware::FIRST_REVISION;
 use trilith_types::vms::{Firmware, is_default, volumes};

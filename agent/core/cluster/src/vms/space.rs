@@ -9,11 +9,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use trilith_node::ceph::space::{Pressure, Room, Space, Writer};
 use trilith_types::names::VmId;
-use trilith_types::vms::{Disk, Power, volumes};
+use trilith_types::vms::{Disk, volumes};
 
 use super::{Vm, disks};
 use crate::records::format::{NEWEST, SECOND};

@@ -6,9 +6,7 @@
 
 use std::ops::RangeInclusive;
 
-use trilith_protocol::shutdown::{WHILE_WRITING, Writes, allowance};
-use trilith_types::vms::hardware::WINDOWS_SHUTDOWN_TIMEOUT;
-use trilith_types::vms::{Power, RunState, SHUTDOWN_TIMEOUT, Seen};
+use trilith_types::vms::{Power, RunState, Seen};
 
 use super::Vm;
 use super::api::Fault;
@@ -98,6 +96,11 @@ pub(super) fn is_counting(vm: &Vm, view: &View) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use trilith_protocol::shutdown::WHILE_WRITING;
+    use trilith_protocol::shutdown::Writes;
+    use trilith_protocol::shutdown::allowance;
+    use trilith_types::vms::hardware::WINDOWS_SHUTDOWN_TIMEOUT;
+
     use super::*;
     use crate::vms::decision::tests::{node, started, view};
     use crate::vms::decision::{Step, next, restarted};

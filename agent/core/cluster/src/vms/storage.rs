@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use serde::{Deserialize, Serialize};
 use trilith_node::vms::board::flash_size;
 use trilith_protocol::volumes::Command;
 use trilith_protocol::volumes::groups::GroupCommand;

@@ -13,11 +13,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::{Deserialize, Serialize};
 use trilith_protocol::drain::Move;
 use trilith_types::names::{NodeId, NodeName, VmId};
 use trilith_types::vms::{Inquiry, RunState, Seen};
-use utoipa::ToSchema;
 
 use super::decision::View;
 use super::{NodeVms, Vm, snapshots};

@@ -5,10 +5,9 @@
 //! each result, so that it stays when the VM changes again.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use trilith_types::names::{NodeId, TaskId, VmId, VmName};
+use trilith_types::names::{TaskId, VmId};
 use trilith_types::vms::Power;
 use utoipa::ToSchema;
 

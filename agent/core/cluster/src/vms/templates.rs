@@ -2,8 +2,6 @@
 
 pub use crate::records::stored::vms::{Template, TemplateOptions};
 use serde::{Deserialize, Serialize};
-use trilith_types::names::{SshKey, TemplateName};
-use trilith_types::vms::Spec;
 use utoipa::ToSchema;
 
 /// A list of templates, sorted by name.

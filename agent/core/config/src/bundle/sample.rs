@@ -1,5 +1,11 @@
 //! Signed bundles for tests.
-#![allow(clippy::expect_used, clippy::unwrap_used, clippy::missing_panics_doc, missing_docs, reason = "only tests use this")]
+#![allow(
+    clippy::expect_used,
+    clippy::unwrap_used,
+    clippy::missing_panics_doc,
+    missing_docs,
+    reason = "only tests use this"
+)]
 
 use trilith_types::names::NodeId;
 
@@ -9,11 +15,7 @@ use crate::secrets::NodeSecrets;
 use crate::secrets::sample::AUTHORITY;
 
 /// Makes a bundle with these secrets, signed by the authority of the samples.
-pub fn bundle(
-    node: NodeId,
-    cluster: &str,
-    secrets: &NodeSecrets,
-) -> Result<String, BundleError> {
+pub fn bundle(node: NodeId, cluster: &str, secrets: &NodeSecrets) -> Result<String, BundleError> {
     let edition = Edition::next(Edition::default(), 1_800_000_000);
     Bundle::write(node, cluster, secrets, edition, &AUTHORITY.key())
 }

@@ -48,39 +48,38 @@ pub struct Trunk {
     pub virtual_functions: u16,
 }
 
-impl Site {
-    /// Derives it from a cluster file.
-    pub fn of(config: &Config) -> Self {
-        let given = &config.settings.vm_networks;
-        let subnets = |name| config.networks.get(name).into_iter().flat_map(|it| &it.subnets);
+impl Config {
+    /// What the cluster file provides for the networks of VMs.
+    pub fn site(&self) -> Site {
+        let given = &self.settings.vm_networks;
+        let subnets = |name| self.networks.get(name).into_iter().flat_map(|it| &it.subnets);
         let trunk = |trunk: &Trunk| {
             let mtus =
-                config.nodes.values().filter_map(|node| Some(node.links.get(&trunk.link)?.mtu));
+                self.nodes.values().filter_map(|node| Some(node.links.get(&trunk.link)?.mtu));
             SiteTrunk {
                 vlans: trunk.vlans.clone(),
                 mtu: mtus.min().map_or(1500, u32::from),
                 functions: trunk.virtual_functions,
             }
         };
-        let mtus =
-            config.nodes.values().filter_map(|it| Some(it.network(NetworkName::Cluster)?.mtu));
+        let mtus = self.nodes.values().filter_map(|it| Some(it.network(NetworkName::Cluster)?.mtu));
         let mtu =
             mtus.min().filter(|_| subnets(NetworkName::Cluster).any(|it| it.net.addr().is_ipv4()));
-        Self {
+        Site {
             trunks: given.trunks.iter().map(|(name, it)| (name.clone(), trunk(it))).collect(),
             overlay: mtu.map(|mtu| Overlay { vnis: given.vnis, mtu: u32::from(mtu) - TUNNEL }),
             routed: given.routed.clone(),
             nat: given.nat,
             gateways: subnets(NetworkName::Upstream).filter_map(|it| it.gateway).collect(),
-            core: config
+            core: self
                 .networks
                 .distinct
                 .iter()
                 .flat_map(|it| &it.subnets)
                 .map(|it| it.net)
                 .collect(),
-            closed: closed(config),
-            nfs: config.settings.backups.targets.values().flat_map(nfs_server).collect(),
+            closed: closed(self),
+            nfs: self.settings.backups.targets.values().flat_map(nfs_server).collect(),
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::cluster_file::ups::Ups;
 use crate::cluster_file::{Config, Node, Role};
 
 /// The Ceph entities whose keys every node has.
-pub(crate) const CEPH_EVERYWHERE: [&str; 2] = ["client.libvirt", "client.trilith"];
+pub const CEPH_EVERYWHERE: [&str; 2] = ["client.libvirt", "client.trilith"];
 
 /// The secrets that one node needs. It gets no others.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -131,7 +131,7 @@ pub(crate) fn fill_in(config: &Config, node: &Node, named: &mut BTreeMap<SecretN
 }
 
 /// The password of a management controller in a node bundle; `None`: the bundle does not have it.
-pub(crate) fn bmc_password<'a>(
+pub fn bmc_password<'a>(
     named: &'a BTreeMap<SecretName, Secret>,
     name: &SecretName,
 ) -> Option<&'a Secret> {

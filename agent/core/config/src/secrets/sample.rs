@@ -1,5 +1,11 @@
 //! Secrets for tests: exactly those that a node needs.
-#![allow(clippy::expect_used, clippy::unwrap_used, clippy::missing_panics_doc, missing_docs, reason = "only tests use this")]
+#![allow(
+    clippy::expect_used,
+    clippy::unwrap_used,
+    clippy::missing_panics_doc,
+    missing_docs,
+    reason = "only tests use this"
+)]
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;

@@ -7,21 +7,22 @@ use trilith_types::problem::{Problem, problem};
 
 use super::paths::Physical;
 use super::{Block, Candidate, is_virtual};
+use crate::disks::rule::DiskRule as _;
 
 /// Words in the vendor and model names of virtual disks, which management controllers (BMCs) emulate.
 const PRETENDERS: [&str; 5] = ["virtual", "ilo", "idrac", "cimc", "lun 00 media"];
 
 /// The conditions that a disk must meet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Wanted<'a> {
+pub struct Wanted<'a> {
     /// Rule of the cluster file for the disk.
-    pub(crate) disk: &'a DiskSelector,
+    pub disk: &'a DiskSelector,
     /// Rule for its mirror, which a disk may match instead.
-    pub(crate) mirror: Option<&'a DiskSelector>,
+    pub mirror: Option<&'a DiskSelector>,
     /// Rules for OSD disks. A disk that one of them matches is refused.
-    pub(crate) osds: &'a [DiskSelector],
+    pub osds: &'a [DiskSelector],
     /// Minimum size in bytes.
-    pub(crate) least: u64,
+    pub least: u64,
 }
 
 /// Why no disk was selected.
@@ -97,12 +98,12 @@ fn about(disk: &Physical<'_, Candidate>) -> String {
 }
 
 /// The text for whether a rule selects a disk. `unfit`: why it does not.
-pub(crate) fn verdict(unfit: Option<&str>) -> &str {
+pub fn verdict(unfit: Option<&str>) -> &str {
     unfit.unwrap_or("it fits")
 }
 
 /// Why the rule does not select a disk, or why it can never be used, whatever is on it.
-pub(crate) fn unfit(wanted: Wanted<'_>, disk: &Candidate) -> Option<String> {
+pub fn unfit(wanted: Wanted<'_>, disk: &Candidate) -> Option<String> {
     let Wanted { disk: rule, mirror, osds, least } = wanted;
     let block = &disk.block;
     let rule = mirror.filter(|it| it.fits(block) && !rule.fits(block)).unwrap_or(rule);
@@ -131,7 +132,7 @@ pub(crate) fn unfit(wanted: Wanted<'_>, disk: &Candidate) -> Option<String> {
 
 /// Why a rule does not match a disk, whatever the disk is for; `None`: it matches. `name`: the
 /// kernel's name of the disk.
-pub(crate) fn mismatch(rule: &DiskSelector, name: &str, block: &Block) -> Option<String> {
+pub fn mismatch(rule: &DiskSelector, name: &str, block: &Block) -> Option<String> {
     let is_virtual = is_virtual(name) && !rule.names(block);
     let never = is_virtual.then_some("it is a virtual device, and the rule does not name it");
     let never = never.or_else(|| unusable(block, name.starts_with("sr"), None));
@@ -157,7 +158,7 @@ fn pretends(block: &Block, vendor: Option<&str>) -> bool {
 
 impl Refusal {
     /// The reason, followed by one problem for each disk.
-    pub(crate) fn problems(self, key: &str) -> Vec<Problem> {
+    pub fn problems(self, key: &str) -> Vec<Problem> {
         let Self { reason, disks } = self;
         let disks = disks.into_iter().map(|(name, reason)| problem(&name, reason));
         std::iter::once(problem(key, reason)).chain(disks).collect()
@@ -165,7 +166,7 @@ impl Refusal {
 }
 
 /// Tells how to allow that the disk is erased.
-pub(crate) fn help(disk: &Candidate) -> String {
+pub fn help(disk: &Candidate) -> String {
     let id = || disk.block.ids.first().map(String::as_str);
     match disk.block.label_serial().or_else(id) {
         Some(name) => format!("to erase it, give the node `wipe: [{name:?}]`"),

@@ -81,11 +81,11 @@ pub fn is_osd_of(cluster: &str, beginning: &[u8]) -> bool {
 }
 
 /// How to permit the erasure of a disk whose name is [used up](used_up).
-pub(crate) const AGAIN: &str = "its name in the cluster file is used up: to erase it again, remove the name, run `trilith apply`, and add it anew";
+pub const AGAIN: &str = "its name in the cluster file is used up: to erase it again, remove the name, run `trilith apply`, and add it anew";
 
 /// Those `names` of `wipe` or `overwrite` that permit nothing any more, because the node uses their disk (`in_use`), or has
 /// used it (`recorded`). A name that leaves the cluster file is forgotten, and `trilith apply` asks when it returns.
-pub(crate) fn used_up<'a>(
+pub fn used_up<'a>(
     names: impl Iterator<Item = &'a String>,
     recorded: &BTreeSet<String>,
     in_use: &[&Block],

@@ -7,18 +7,18 @@ use super::Block;
 
 /// A physical disk.
 #[derive(Debug)]
-pub(crate) struct Physical<'a, T> {
+pub struct Physical<'a, T> {
     /// The kernel's name of the first path.
-    pub(crate) name: &'a str,
+    pub name: &'a str,
     /// The disk, as the first path shows it.
-    pub(crate) disk: &'a T,
+    pub disk: &'a T,
     /// The other paths.
     others: Vec<(&'a str, &'a T)>,
 }
 
 impl<'a, T: AsRef<Block>> Physical<'a, T> {
     /// Finds the physical disks among the kernel's disks, in the same order.
-    pub(crate) fn all(disks: impl IntoIterator<Item = (&'a str, &'a T)>) -> Vec<Self> {
+    pub fn all(disks: impl IntoIterator<Item = (&'a str, &'a T)>) -> Vec<Self> {
         let mut all: Vec<Self> = Vec::new();
         for (name, disk) in disks {
             let block: &Block = disk.as_ref();
@@ -31,12 +31,12 @@ impl<'a, T: AsRef<Block>> Physical<'a, T> {
     }
 
     /// The disk, as each path shows it, by the kernel's names.
-    pub(crate) fn paths(&self) -> impl Iterator<Item = (&'a str, &'a T)> {
+    pub fn paths(&self) -> impl Iterator<Item = (&'a str, &'a T)> {
         std::iter::once((self.name, self.disk)).chain(self.others.iter().copied())
     }
 
     /// The properties of the disk, with the names of all paths.
-    pub(crate) fn block(&self) -> Block {
+    pub fn block(&self) -> Block {
         let mut block = self.disk.as_ref().clone();
         for (_, other) in &self.others {
             let other: &Block = other.as_ref();
@@ -48,7 +48,7 @@ impl<'a, T: AsRef<Block>> Physical<'a, T> {
 
     /// The number of paths and their names, such as `two paths` and `sda, sdm`; `None`: there is
     /// only one.
-    pub(crate) fn several(&self) -> Option<(String, String)> {
+    pub fn several(&self) -> Option<(String, String)> {
         let names: Vec<&str> = self.paths().map(|(name, _)| name).collect();
         let number = match names.len() {
             1 => return None,
@@ -59,7 +59,7 @@ impl<'a, T: AsRef<Block>> Physical<'a, T> {
     }
 
     /// Describes the disk for people: size, model, serial number and paths.
-    pub(crate) fn describe(&self) -> String {
+    pub fn describe(&self) -> String {
         let about = self.disk.as_ref().describe();
         match self.several() {
             Some((number, names)) => format!("{about}, {number} ({names})"),
@@ -71,7 +71,7 @@ impl<'a, T: AsRef<Block>> Physical<'a, T> {
 impl Block {
     /// Whether both are paths to one disk: World Wide Name and serial number are the same. Adapters
     /// for USB may report the same numbers for every disk.
-    pub(crate) fn is_same_disk(&self, other: &Self) -> bool {
+    pub fn is_same_disk(&self, other: &Self) -> bool {
         let same = |one: Option<&str>, other: Option<&str>| one.is_some() && one == other;
         self.transport != Some(Transport::Usb)
             && same(self.wwn.as_deref(), other.wwn.as_deref())

@@ -6,6 +6,7 @@ use trilith_config::cluster_file::DiskSelector;
 
 use super::paths::Physical;
 use super::*;
+use crate::disks::rule::DiskRule as _;
 
 /// Reads the properties of a disk from files below its folder in `/sys`, and from udev.
 fn read(name: &str, files: &[(&str, &str)], properties: &[(&str, &str)]) -> Block {

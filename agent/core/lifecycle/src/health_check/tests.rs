@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use trilith_types::problem::Problem;
 use trilith_golden::reworded;
+use trilith_types::problem::Problem;
 use trilith_types::status::trial::{
     Failed, FailedList, NO_REASON, Spent, TrialFailure, TrialReport, TrialState, Verdict,
 };

@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::boot::ROOT_TYPE;
+use crate::boot::{MIRROR_TYPE, ROOT_TYPE};
 use crate::slots::{EMPTY, ESP, Part, TREE};
 
 const SIZE: u64 = 100 << 30;

@@ -4,7 +4,6 @@ use std::fmt::Write as _;
 
 use trilith_config::secrets::Secret;
 use trilith_config::secrets::replacement::VM_ENTITIES;
-use trilith_types::subject::Subject as _;
 
 use super::pools::Capabilities;
 

@@ -5,6 +5,7 @@ use serde_json::Value;
 use trilith_config::cluster_file::{DiskSelector, Transport};
 use trilith_lifecycle::disks::choose::{mismatch, verdict};
 use trilith_lifecycle::disks::paths::Physical;
+use trilith_lifecycle::disks::rule::DiskRule as _;
 use trilith_lifecycle::disks::{Block, size};
 
 use super::table;

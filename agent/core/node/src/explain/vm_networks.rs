@@ -1,13 +1,12 @@
 //! Explains the trunks, tunnels and exits for the networks of VMs.
 
 use trilith_config::cluster_file::{Config, VmNetworks};
-use trilith_types::networks::Site;
 
 use super::{Section, fact, list, section, setting};
 
 /// The section about the networks of VMs.
 pub(super) fn vm_networks(config: &Config) -> Section {
-    let (given, site) = (&config.settings.vm_networks, Site::of(config));
+    let (given, site) = (&config.settings.vm_networks, config.site());
     let trunks = given.trunks.iter().map(|(name, trunk)| {
         let functions = match trunk.virtual_functions {
             0 => String::new(),

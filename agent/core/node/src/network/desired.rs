@@ -9,8 +9,6 @@ use serde::{Deserialize, Serialize};
 use trilith_config::cluster_file::{Card, NetworkName, NicChoice, Node, NodeNetwork};
 use trilith_types::names::{IfName, MacAddr, Mtu, VlanId};
 
-use crate::network;
-
 /// Desired network of the node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -251,15 +249,13 @@ pub struct Route {
 }
 
 /// The criteria for the NIC that the cluster file chooses.
-pub(crate) fn selector(choice: &NicChoice) -> network::NicSelector {
-    let any = network::NicSelector::default();
+pub(crate) fn selector(choice: &NicChoice) -> NicSelector {
+    let any = NicSelector::default();
     match choice {
-        NicChoice::Name(name) => network::NicSelector { name: Some(name.clone()), ..any },
-        NicChoice::Mac(mac) => network::NicSelector { mac: Some(*mac), ..any },
-        NicChoice::Path(path) => network::NicSelector { pci: Some(path.to_string()), ..any },
-        NicChoice::Driver(driver) => {
-            network::NicSelector { driver: Some(driver.to_string()), ..any }
-        }
+        NicChoice::Name(name) => NicSelector { name: Some(name.clone()), ..any },
+        NicChoice::Mac(mac) => NicSelector { mac: Some(*mac), ..any },
+        NicChoice::Path(path) => NicSelector { pci: Some(path.to_string()), ..any },
+        NicChoice::Driver(driver) => NicSelector { driver: Some(driver.to_string()), ..any },
     }
 }
 

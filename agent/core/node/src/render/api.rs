@@ -7,7 +7,6 @@ use trilith_config::operators;
 use trilith_config::secrets::sealing::Sealer;
 use trilith_config::secrets::services::Entry;
 use trilith_types::names::{MacAddr, NodeName, SecretName};
-use trilith_types::networks::Site;
 
 use super::Facts;
 use super::records::Accounts;
@@ -76,7 +75,7 @@ fn settings(facts: Facts<'_>) -> Settings {
         has_receiver: !facts.config.settings.alerts.receivers.is_empty(),
         has_heartbeat: facts.config.settings.alerts.heartbeat.is_some(),
         balance: facts.config.settings.balance,
-        site: Site::of(facts.config),
+        site: facts.config.site(),
         backups: facts.config.settings.backups.clone(),
         zookeeper: facts.zookeeper_servers(),
         accounts: Accounts::of(facts),

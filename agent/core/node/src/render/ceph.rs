@@ -8,14 +8,12 @@ use std::net::IpAddr;
 
 use trilith_config::cluster_file::{FailureDomain, NetworkName};
 use trilith_config::secrets::Secret;
-use trilith_config::secrets::replacement::VM_ENTITIES;
 use trilith_config::secrets::services::Entry;
 use trilith_types::subject::Subject as _;
 
 use super::{Facts, HEADER, before_others, bracketed};
 use crate::ceph::keyrings::{allowed, keyring, section};
 use crate::ceph::osds;
-use crate::ceph::pools::Capabilities;
 use crate::ports;
 use crate::quorum::restart_lock;
 use crate::services::owned::api::SECRETS as API;

@@ -24,7 +24,7 @@ use crate::services::{Checker, Desired, DesiredUnit, File, Owner};
 const OWN_ASN: u32 = 4_294_967_294;
 
 /// The AS number of the cluster.
-pub(crate) fn asn(config: &Config) -> u32 {
+pub fn asn(config: &Config) -> u32 {
     config.settings.frr.as_ref().map_or(OWN_ASN, |frr| frr.asn.into())
 }
 

@@ -1,21 +1,9 @@
 //! Renders the settings of `trilith-network`, and its copy of the node's certificate.
 
-use std::collections::BTreeMap;
-use std::net::IpAddr;
-
-use ipnet::IpNet;
-use serde::{Deserialize, Serialize};
-use trilith_config::cluster_file::{Config, LinkKind, NetworkName, Node, Trunk};
-use trilith_types::names::NodeId;
-use trilith_types::networks::{Named, Site};
-
 use super::Facts;
 use super::tls::{self, Names};
-use crate::network::NicSelector;
-use crate::network::desired::{address, selector, smaller_mtu};
 use crate::services::owned::networks::{SECRETS, UNIT};
 use crate::services::{Desired, DesiredUnit, File, Owner};
-use crate::vm_networks::guard::Protected;
 use crate::vm_networks::settings::Settings;
 
 /// Name of the settings file, in JSON.

@@ -64,7 +64,7 @@ impl Settings {
         };
         let (trunks, upstream) =
             (&config.settings.vm_networks.trunks, node.network(NetworkName::Upstream));
-        let mut site = Site::of(config);
+        let mut site = config.site();
         // Each subnet has its own.
         site.gateways =
             upstream.iter().flat_map(|it| &it.addresses).filter_map(|it| it.gateway).collect();

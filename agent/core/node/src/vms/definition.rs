@@ -317,7 +317,7 @@ mod tests {
                 Processor { kvm, hidden: &hidden, address_bits: 48, has_nested_vmx: true },
             ) {
                 Ok(xml) => {
-                    let vm = Vm::read(&xml, |_| false).unwrap();
+                    let vm = crate::vms::read_vm(&xml, |_| false).unwrap();
                     assert_eq!((vm.stuck, start(&xml)), (None, Some(order.start)), "{xml}");
                     xml
                 }

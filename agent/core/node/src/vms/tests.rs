@@ -8,7 +8,7 @@ use super::*;
 #[test]
 fn golden_vms() {
     trilith_golden::check_cases("vms", 8, "answer.txt", |case| {
-        match Vm::read(case.section("domain.xml"), |path| path.starts_with("/mnt/nfs/")) {
+        match read_vm(case.section("domain.xml"), |path| path.starts_with("/mnt/nfs/")) {
             Ok(machine) => words(&machine),
             Err(error) => format!("{error}\n"),
         }

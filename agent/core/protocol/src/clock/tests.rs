@@ -1,6 +1,5 @@
 use std::time::Duration;
 
-
 use super::*;
 
 const DAY: i64 = 86_400;
@@ -152,7 +151,6 @@ fn a_step_of_the_system_clock_does_not_reach_decisions() {
     let error = |system| clock.time(0, RIGHT + system).now.cast_signed() - RIGHT;
     assert_eq!([-DAY, 1, DAY].map(error), [0, 1, 0]);
 }
-
 
 #[test]
 fn only_a_synchronised_answer_to_the_own_request_gives_a_time() {

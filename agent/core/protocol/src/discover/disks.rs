@@ -6,6 +6,7 @@ use trilith_config::cluster_file::{DiskKind, DiskSelector, Transport};
 use trilith_lifecycle::boot::CONFIG_LABEL;
 use trilith_lifecycle::disks::choose::mismatch;
 use trilith_lifecycle::disks::paths::Physical;
+use trilith_lifecycle::disks::rule::DiskRule as _;
 use trilith_lifecycle::disks::{is_virtual, size};
 use trilith_lifecycle::slots::LEAST;
 use trilith_node::diagnosis::disks::Disk;

@@ -5,7 +5,7 @@ use serde_yaml::Value;
 use trilith_types::names::NodeId;
 
 /// A text, divided at one of its top-level keys.
-pub(crate) struct Section<'a> {
+pub struct Section<'a> {
     /// The text before the key.
     pub(crate) before: &'a str,
     /// The line with the key.
@@ -18,7 +18,7 @@ pub(crate) struct Section<'a> {
 
 impl<'a> Section<'a> {
     /// Finds a key. `None`: it is not at the beginning of a line.
-    pub(crate) fn find(text: &'a str, key: &str) -> Option<Self> {
+    pub fn find(text: &'a str, key: &str) -> Option<Self> {
         let (key, mut end) = (format!("{key}:"), 0);
         let lines: Vec<(usize, &str)> = text
             .split_inclusive('\n')

@@ -60,7 +60,7 @@ impl Promise<'_> {
 
 /// The part of a configured period that is left when the coordinators report a node as silent. The
 /// period counts from the last contact with the node.
-pub(crate) fn delay(period: Period) -> Millis {
+pub fn delay(period: Period) -> Millis {
     (period.as_duration().as_secs() * 1000).saturating_sub(Lease::Node.binds())
 }
 

@@ -1,6 +1,5 @@
 //! Keepers on a simulated network, with the kernel's timers. Each millisecond is checked for two primaries.
 
-
 use super::*;
 
 mod model; // every order of messages and times

@@ -6,14 +6,14 @@ use std::collections::BTreeSet;
 use crate::shutdown::Answer;
 
 /// The time without advice after which the cluster has no quorum. An election takes less.
-pub(super) const SILENCE: u64 = 20;
+pub const SILENCE: u64 = 20;
 /// The time in which the next move must begin. A rollout holds moves back, and an older release requests none.
-pub(super) const IDLE: u64 = 30;
+pub const IDLE: u64 = 30;
 /// The time for which a move may show no progress.
-pub(super) const STALLED: u64 = 600;
+pub const STALLED: u64 = 600;
 /// The time for the last changes of records, and for the other nodes of a site to begin their shutdown. libvirt can delay
 /// that by five seconds.
-pub(super) const MOMENT: u64 = 20;
+pub const MOMENT: u64 = 20;
 
 /// The memory of one wait.
 #[derive(Debug, Default)]

@@ -25,7 +25,8 @@ pub struct SnapshotUse {
 }
 
 impl Measure {
-    fn total(&self) -> u64 {
+    /// The bytes of the volume and of all its snapshots.
+    pub fn total(&self) -> u64 {
         self.used + self.snapshots.values().map(|it| it.used).sum::<u64>()
     }
 }

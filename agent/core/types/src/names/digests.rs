@@ -92,7 +92,7 @@ impl From<RootHash> for String {
 }
 
 /// Writes 32 hexadecimal digits as a UUID.
-pub(crate) fn uuid(hex: &str) -> String {
+pub fn uuid(hex: &str) -> String {
     [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-")
 }
 

@@ -186,7 +186,7 @@ fn is_point(text: &str) -> bool {
 
 /// Whether a text is the path of a device, or the name that the kernel gives to a disk: `/dev/sda`, `sda`, `nvme0n1`.
 /// The same name can be another disk after a restart.
-pub(crate) fn is_device_name(text: &str) -> bool {
+pub fn is_device_name(text: &str) -> bool {
     let letters = |rest: &str| {
         matches!(rest.len(), 1..=3) && rest.bytes().all(|byte| byte.is_ascii_lowercase())
     };
@@ -214,7 +214,7 @@ fn is_pci_path(path: &str) -> bool {
 }
 
 /// Whether a text is a UUID: 8-4-4-4-12 hex digits in lower case (RFC 9562, 4).
-pub(crate) fn is_uuid(uuid: &str) -> bool {
+pub fn is_uuid(uuid: &str) -> bool {
     let parts: Vec<&str> = uuid.split('-').collect();
     parts.len() == 5 && parts.iter().zip([8, 4, 4, 4, 12]).all(|(part, n)| is_hex(part, n))
 }

@@ -44,7 +44,7 @@ text_value! {
 
 impl HttpUrl {
     /// The host of the URL.
-    pub(crate) fn host(&self) -> Option<Host> {
+    pub fn host(&self) -> Option<Host> {
         host_within(self.as_str())
     }
 }

@@ -26,7 +26,7 @@ text_value! {
 impl SecretName {
     /// Makes the name of an entry that the product itself uses, and that no cluster file refers to: `trilith-` and the
     /// given words.
-    pub(crate) fn own(words: impl std::fmt::Display) -> Self {
+    pub fn own(words: impl std::fmt::Display) -> Self {
         Self(format!("trilith-{words}"))
     }
 }

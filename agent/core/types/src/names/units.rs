@@ -78,7 +78,7 @@ fn write_units(f: &mut fmt::Formatter<'_>, n: u64, units: &[(&str, u64)]) -> fmt
 }
 
 /// The name of [`Quantity`] in serde, by which the parser of the cluster file recognises a number with a unit.
-pub(crate) const QUANTITY: &str = "Quantity";
+pub const QUANTITY: &str = "Quantity";
 
 /// The text of a number with a unit.
 #[derive(Deserialize, JsonSchema)]
@@ -235,7 +235,7 @@ fn clear_size(text: &str) -> Option<String> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(try_from = "Quantity")]
 #[schemars(extend("pattern" = r"^[0-9]+(\.[0-9]+)? *([KMGTkmgt]([Ii][Bb]?|[Bb])?|[Bb])$"))]
-pub(crate) struct DiskSize(#[schemars(with = "String")] ByteSize);
+pub struct DiskSize(#[schemars(with = "String")] ByteSize);
 
 impl TryFrom<Quantity> for DiskSize {
     type Error = BadValue;

@@ -1,10 +1,8 @@
 //! Virtual functions of network cards (SR-IOV), and the cards of VMs that have one.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use super::Named;
 use crate::names::{MacAddr, NetName, PciPath, VmId};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use crate::problem::{Problem, problem};
+use crate::problem::Problem;
 
 /// The problems and the unfinished steps of the last plan of a subject.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,7 +36,8 @@ impl Faults {
     }
 
     /// The faults that `old` lacks. A failing step is worse than a problem of the same object, so it is new.
-    pub(crate) fn since(mut self, old: &FaultNames) -> Self {
+    #[must_use]
+    pub fn since(mut self, old: &FaultNames) -> Self {
         self.steps.retain(|it| !old.steps.contains(&it.object));
         self.problems
             .retain(|it| !old.problems.contains(&it.object) && !old.steps.contains(&it.object));
@@ -44,9 +45,8 @@ impl Faults {
     }
 
     /// Whether a step of `old` has left no fault. New problems may then be old ones that it has hidden.
-    pub(crate) fn has_repaired(&self, old: &FaultNames) -> bool {
+    pub fn has_repaired(&self, old: &FaultNames) -> bool {
         let now = self.names();
         old.steps.difference(&now.steps).any(|step| !now.problems.contains(step))
     }
 }
-

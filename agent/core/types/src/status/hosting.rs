@@ -10,7 +10,7 @@ use crate::networks::functions::Counts;
 use crate::vms::features::Features;
 
 /// The memory that QEMU needs in addition to the VM's own, in bytes: tables, caches, video and threads, rounded up.
-pub(crate) const OVERHEAD: u64 = 256 << 20;
+pub const OVERHEAD: u64 = 256 << 20;
 
 /// The version of a machine type of QEMU, such as (10, 0).
 pub type MachineVersion = (u16, u16);

@@ -1,13 +1,9 @@
 //! Tests with statuses of newer releases.
 
-
 use serde_json::json;
 
 use super::values::{BgpState, CephHealth, OsdState};
 use super::*;
-
-
-
 
 /// A newer release may write names and fields that this release does not know.
 #[test]

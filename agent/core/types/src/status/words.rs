@@ -82,7 +82,7 @@ fn reserve(reserve: &Reserve) -> String {
 }
 
 /// Text that says whether KVM works.
-pub(crate) fn kvm(kvm: &Kvm) -> String {
+pub fn kvm(kvm: &Kvm) -> String {
     match (kvm.works, &kvm.reason) {
         (true, _) => "works".into(),
         (false, Some(reason)) => format!("does not work: {reason}"),

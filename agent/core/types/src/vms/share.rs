@@ -41,7 +41,7 @@ pub struct ShareSpec {
 
 impl Spec {
     /// Marks its share, if any, as a [`ShareSpec::copy`].
-    pub(crate) fn disown_share(&mut self) {
+    pub fn disown_share(&mut self) {
         if let Some(share) = &mut self.share {
             share.copy = true;
         }

@@ -1,6 +1,7 @@
 //! The routes for the networks of VMs. Each change is one transaction, and takes effect on the nodes at once.
 
 use axum::Router;
+use trilith_cluster::networks::join;
 use trilith_cluster::records::{Refusal, Snapshot};
 use trilith_cluster::vms::changes;
 use trilith_types::names::NetName;
@@ -70,5 +71,5 @@ async fn change(
 fn catalog(networks: Networks, records: &Snapshot) -> Catalog {
     let alive = records.nodes.iter().filter(|(id, _)| records.alive.contains(id));
     let reports: Vec<_> = alive.map(|(_, node)| &node.networks).collect();
-    Catalog::new(networks, records.all_vms().into_iter(), &reports)
+    join::catalog(networks, records.all_vms().into_iter(), &reports)
 }

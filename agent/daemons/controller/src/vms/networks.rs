@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use tokio::time::{Interval, MissedTickBehavior, interval};
+use trilith_cluster::networks::join;
 use trilith_cluster::records::{Key, Kind, Snapshot};
 use trilith_cluster::vms::{NodeVms, Vm};
 use trilith_host::fs;
@@ -60,7 +61,7 @@ impl Networks {
         self.report = read();
         let is_needed = !networks.networks.is_empty() || self.report != Report::default();
         self.ticks = is_needed.then(|| self.ticks.take().unwrap_or_else(ticks));
-        (Catalog::new(networks, vms.values(), &reports), self.report.clone())
+        (join::catalog(networks, vms.values(), &reports), self.report.clone())
     }
 
     /// Waits until the report differs from the last one. Cancel-safe.

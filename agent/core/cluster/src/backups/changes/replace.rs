@@ -4,16 +4,13 @@
 //! former disks in the trash, and the [`Swap`] that renames the volumes. Any coordinator can complete that. Until then,
 //! neither record can change.
 
-use serde::{Deserialize, Serialize};
-use trilith_protocol::volumes::Command;
-use trilith_protocol::volumes::groups::GroupCommand;
 use trilith_types::backups::DAY;
 use trilith_types::names::VmId;
 use trilith_types::vms::{Power, volumes};
 
 use super::own;
 use super::restore::placed;
-use crate::backups::jobs::{Job, Purpose};
+use crate::backups::jobs::Purpose;
 use crate::backups::restore::Restore;
 pub use crate::records::stored::backups::Swap;
 use crate::records::{Key, Refusal, Snapshot, Transaction, format};

@@ -6,6 +6,7 @@ use crate::backups::items::{self, Object};
 use crate::backups::jobs::{Purpose, Work};
 use crate::backups::restore::Restore;
 use crate::backups::{State, parties};
+use crate::networks::ports::PortChanges as _;
 use crate::records::{Key, Kind, Refusal, Snapshot, Transaction, format};
 use crate::vms::api::check;
 use crate::vms::changes::gateways::check_address;

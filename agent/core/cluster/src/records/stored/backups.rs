@@ -75,9 +75,9 @@ impl fmt::Display for BackupId {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Swap {
     /// The ID of the record in the trash.
-    former: VmId,
-    leaving: Vec<(String, String)>,
-    arriving: Vec<(String, String)>,
+    pub(crate) former: VmId,
+    pub(crate) leaving: Vec<(String, String)>,
+    pub(crate) arriving: Vec<(String, String)>,
 }
 
 impl Swap {
@@ -99,13 +99,13 @@ pub type Lane = (NodeId, usize);
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Copies {
     /// The last series that was claimed; `None`: all were.
-    cursor: Option<String>,
+    pub(crate) cursor: Option<String>,
     /// The items that are under way or postponed.
-    open: BTreeMap<String, Claim>,
+    pub(crate) open: BTreeMap<String, Claim>,
     /// The items that have failed.
-    failed: BTreeSet<String>,
+    pub(crate) failed: BTreeSet<String>,
     /// The [`terms`] with which the job has begun.
-    terms: String,
+    pub(crate) terms: String,
     /// Whether this job or an earlier try has stored the state of the cluster. One for each failed try would displace older days.
     pub has_state: bool,
 }
@@ -113,15 +113,15 @@ pub struct Copies {
 /// An item that is not finished.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Claim {
-    lane: Option<Lane>,
-    is_postponed: bool,
-    progress: Progress,
+    pub(crate) lane: Option<Lane>,
+    pub(crate) is_postponed: bool,
+    pub(crate) progress: Progress,
     /// A count that the lane raises regularly. A node can be online without its API.
-    beats: u64,
+    pub(crate) beats: u64,
 }
 
 impl Claim {
-    fn postponed() -> Self {
+    pub(crate) fn postponed() -> Self {
         Self { is_postponed: true, ..Self::default() }
     }
 }

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use base64::prelude::Engine as _;
 use serde::{Deserialize, Serialize};
 use trilith_config::secrets::certificate::Certificate;
 use trilith_config::secrets::sealing::Sealed;
@@ -32,10 +31,10 @@ pub struct Renewal {
 /// A certificate by ACME.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Issued {
-    directory: String,
+    pub(crate) directory: String,
     /// Key and chain. They are sealed for one name.
-    pem: Sealed,
-    validity: Validity,
+    pub(crate) pem: Sealed,
+    pub(crate) validity: Validity,
     /// The time of its arrival, by the clock of the cluster.
     received: u64,
 }
@@ -53,15 +52,15 @@ pub struct Validity {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attempt {
     /// The name and the directory.
-    target: String,
+    pub(crate) target: String,
     /// A digest of all settings. A correction ends the pause.
-    settings: String,
+    pub(crate) settings: String,
     /// The number of orders before it with these settings.
-    earlier: usize,
+    pub(crate) earlier: usize,
     /// The time of its start, and later of its failure.
-    at: u64,
+    pub(crate) at: u64,
     /// The last failure with these settings.
-    failure: Option<Failed>,
+    pub(crate) failure: Option<Failed>,
 }
 
 /// The failure of an order.
@@ -87,11 +86,11 @@ impl Validity {
     }
 
     /// Whether the end is so near that a renewal is overdue.
-    fn ends_soon(self, now: u64) -> bool {
+    pub(crate) fn ends_soon(self, now: u64) -> bool {
         self.ends.saturating_sub(now) <= (self.length() / 4).min(30 * DAY)
     }
 
-    fn problem(self, name: &str, remedy: &str, now: u64) -> Difference {
+    pub(crate) fn problem(self, name: &str, remedy: &str, now: u64) -> Difference {
         let (urgency, state) = match self.ends.checked_sub(now).map(|left| left / DAY) {
             None => (Urgency::Outage, "has expired".to_owned()),
             Some(0) => (Urgency::Later, "expires within a day".to_owned()),
@@ -103,7 +102,7 @@ impl Validity {
 
 impl Issued {
     /// Whether two thirds of the lifetime have passed, or the clock cannot show that they have not.
-    fn is_old(&self, now: u64) -> bool {
+    pub(crate) fn is_old(&self, now: u64) -> bool {
         let (begins, length) = (self.validity.begins, self.validity.length());
         // By a wrong clock, each new certificate is old at once. This limits the orders, and still leaves time for a renewal.
         let is_new = (self.received..self.received + length / 4).contains(&now);
@@ -113,7 +112,7 @@ impl Issued {
 }
 
 impl Attempt {
-    fn pause(&self) -> u64 {
+    pub(crate) fn pause(&self) -> u64 {
         PAUSES.get(self.earlier).copied().unwrap_or(LONGEST_PAUSE)
     }
 

@@ -8,6 +8,7 @@ use serde_json::Value;
 use trilith_protocol::keeper::{Millis, guard};
 use trilith_types::machine_marks::is_placeholder;
 use trilith_types::names::NodeId;
+use trilith_types::vms::is_default;
 use utoipa::ToSchema;
 
 /// The record of a node that is fenced. Times are seconds since 1970-01-01 UTC. No proof depends on them.
@@ -65,7 +66,7 @@ pub struct Fence {
 impl Fence {
     /// The time from [`Self::network`] until a watchdog has ended the VMs with PCI devices; `None`:
     /// none will.
-    fn guarded_for(&self) -> Option<Millis> {
+    pub(crate) fn guarded_for(&self) -> Option<Millis> {
         let patience = self.guard.or(self.watchdog.then_some(guard::SHORTEST))?;
         Some(patience.saturating_add(guard::CERTAIN))
     }
@@ -118,7 +119,7 @@ impl Server {
 
     /// The values that can tell this server from other servers. Makers write the bytes of a UUID in
     /// different orders, so the bytes are sorted.
-    fn marks(&self) -> BTreeSet<String> {
+    pub(crate) fn marks(&self) -> BTreeSet<String> {
         let digits: Vec<char> =
             self.uuid.to_lowercase().chars().filter(char::is_ascii_hexdigit).collect();
         let mut bytes: Vec<String> = digits.chunks(2).map(String::from_iter).collect();

@@ -1,7 +1,6 @@
 //! The stored types of replicas and peers.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 
 use serde::{Deserialize, Serialize};
 use trilith_protocol::volumes::snapshots::Snapshot;
@@ -12,7 +11,6 @@ use utoipa::ToSchema;
 
 use super::backups::{Progress, Restore, SavedVm};
 use crate::records::format::FORMAT;
-use crate::replicas::{api, orders, protocol};
 
 pub(crate) mod peers; // peer clusters
 

@@ -11,11 +11,11 @@ use trilith_types::names::{
 use trilith_types::status::hosting::Hosting;
 use trilith_types::vms::features::Features;
 use trilith_types::vms::live::Control;
-use trilith_types::vms::{Attached, Power, Seen, Spec};
+use trilith_types::vms::{Attached, Power, Seen, Spec, is_default};
 use utoipa::ToSchema;
 
+use super::replicas::Replicated;
 use crate::records::format::{self, FORMAT};
-use crate::vms::{decision, disks, moves, placement, snapshots, targets};
 use disks::Work;
 use moves::Moving;
 use snapshots::{Operation, Results, Temporary};
@@ -98,7 +98,7 @@ pub struct Vm {
     pub enrolls: bool,
     /// Its permission to start, if it has a replica in another cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub replicated: Option<crate::records::stored::replicas::Replicated>,
+    pub replicated: Option<Replicated>,
     /// The operation with one of its disks that is under way, or the last one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Object>)]
@@ -326,7 +326,7 @@ impl NodeVms {
             upstream: crate::records::stored::upstream::Upstream::default(),
             keeper: Some(trilith_protocol::keeper::Status {
                 fencing_off,
-                ..crate::keeper::Status::default()
+                ..trilith_protocol::keeper::Status::default()
             }),
             networks: trilith_types::networks::catalog::Report::default(),
             ..self
@@ -373,7 +373,7 @@ pub struct Common {
 
 impl Common {
     /// The features that all of these nodes have.
-    fn of<'a>(nodes: impl Iterator<Item = &'a NodeVms>) -> Self {
+    pub(crate) fn of<'a>(nodes: impl Iterator<Item = &'a NodeVms>) -> Self {
         let mut vendors: BTreeMap<String, Features> = BTreeMap::new();
         for NodeVms { features, .. } in nodes {
             let Some(vendor) = features.vendor() else { continue };
@@ -403,7 +403,7 @@ impl Common {
         offered
     }
 
-    fn missing(&self, own: &Features) -> Features {
+    pub(crate) fn missing(&self, own: &Features) -> Features {
         self.for_node(own).map_or_default(|common| common.without(own))
     }
 }
@@ -478,7 +478,7 @@ pub struct Usage {
 
 impl Usage {
     /// Whether the difference is not worth a new report.
-    fn resembles(&self, other: &Self, cpus: u64) -> bool {
+    pub(crate) fn resembles(&self, other: &Self, cpus: u64) -> bool {
         let is_near = |name: &String| {
             let [old, new] = [self, other].map(|it| it.waiting.get(name).copied().unwrap_or(0));
             old.abs_diff(new) <= (old / 4).max(2 * NOTABLE)

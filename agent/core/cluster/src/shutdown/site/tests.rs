@@ -1,4 +1,4 @@
-use trilith_types::names::VmId;
+use trilith_types::names::{VmId, VmName};
 
 use super::*;
 use crate::shutdown::Stopping;

@@ -12,7 +12,7 @@ use trilith_types::vms::{Disk, Firmware, LEAST_MEMORY, Schedule, Spec};
 
 use super::{CreateVms, Fault};
 use crate::networks::cards;
-use crate::shares;
+use crate::vms::changes::gateways;
 use crate::vms::seed::network::Cards;
 use crate::vms::snapshots::schedule;
 use crate::vms::{Image, stops};
@@ -112,7 +112,7 @@ pub fn change(old: &Spec, new: &Spec, known: Known<'_>) -> Vec<Fault> {
     let mut faults = spec(new, present, known);
     faults.extend(unknown(new.startup.after.difference(&old.startup.after), known));
     faults.extend(hardware::other_volume(old, new));
-    faults.extend(shares::changes::bypass(old, new));
+    faults.extend(gateways::bypass(old, new));
     if old.tpm && !new.tpm {
         faults.push(Fault::new("/spec/tpm", "a TPM cannot be removed: its keys may be needed"));
     }
@@ -239,7 +239,7 @@ pub fn protected(name: &VmName) -> String {
 fn spec(spec: &Spec, present: usize, known: Known<'_>) -> Vec<Fault> {
     let mut faults = settings(spec, known);
     faults.extend(snapshots(spec));
-    faults.extend(shares::changes::faults(spec));
+    faults.extend(gateways::faults(spec));
     faults.extend(hardware::faults(spec, Architecture::NATIVE));
     faults.extend(stops::fault("/spec/shutdown_timeout", spec.shutdown_timeout));
     let mut wrong = |pointer: String, reason: String| faults.push(Fault::new(pointer, reason));

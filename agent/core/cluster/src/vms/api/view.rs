@@ -12,7 +12,7 @@ use crate::records::Table;
 use crate::vms::moves::Moving;
 use crate::vms::snapshots::schedule;
 use crate::vms::targets::is_denied;
-use crate::vms::{NodeVms, Vm, Volumes, stops};
+use crate::vms::{NodeVms, Vm, Volumes};
 
 /// The nodes of the cluster, as far as the state of VMs depends on them.
 #[derive(Debug, Clone, Copy)]

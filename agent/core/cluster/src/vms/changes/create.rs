@@ -8,8 +8,8 @@ use trilith_types::vms::Power;
 use super::gateways::{CHOOSE, check_address};
 use super::{Cluster, Draft, places};
 use crate::records::{Key, Refusal, Snapshot};
+use crate::vms::Vm;
 use crate::vms::api::{CreateVms, Fault, check};
-use crate::vms::{Vm, snapshots};
 
 mod clones; // the origin of clones
 

@@ -5,6 +5,7 @@ use trilith_types::networks::Records;
 
 use super::Cluster;
 use crate::networks::api::NewPublic;
+use crate::networks::settings::NetworkSettings as _;
 use crate::records::{Refusal, Snapshot, Transaction};
 use crate::vms::Vm;
 
@@ -32,6 +33,7 @@ pub fn target<'a>(records: &'a Snapshot, request: &NewPublic) -> Result<Option<&
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::networks::changes::ObjectChanges as _;
     use crate::networks::sample::name;
     use crate::records::format::NEWEST;
     use crate::vms::changes::tests::World;

@@ -8,10 +8,10 @@ use trilith_types::names::{NodeId, VmId};
 use trilith_types::vms::Spec;
 
 use super::Cluster;
+use crate::fencing;
 use crate::records::{Key, Refusal, Snapshot, Transaction};
 use crate::vms::Vm;
 use crate::vms::placement::{self, Node, spare};
-use crate::{fencing, upstream};
 
 /// The nodes with the state of their keepers.
 pub fn keepers(cluster: Cluster<'_>) -> fencing::Nodes<'_> {
@@ -28,8 +28,7 @@ pub fn nodes(cluster: Cluster<'_>) -> BTreeMap<NodeId, Node<'_>> {
     let records = cluster.records;
     let silent = fencing::silent(&keepers(cluster));
     let is_live = |id: &NodeId| records.alive.contains(id) && !silent.contains(id);
-    let avoided =
-        crate::vms::placement::avoided(records.nodes.iter().filter(|(id, _)| is_live(id)));
+    let avoided = placement::avoided(records.nodes.iter().filter(|(id, _)| is_live(id)));
     let nodes = cluster.settings.nodes.iter().map(|(id, node)| {
         let report = records.nodes.get(id).filter(|_| is_live(id));
         let hosting = report.and_then(|report| report.hosting.as_ref());

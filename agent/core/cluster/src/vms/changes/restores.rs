@@ -3,7 +3,7 @@
 use trilith_types::vms::Power;
 
 use crate::records::stored::backups::jobs::{Job, Purpose};
-use crate::records::{Refusal, Snapshot, format};
+use crate::records::{Refusal, Snapshot};
 use crate::vms::Vm;
 
 /// Refuses the start of a VM that is being restored in place, and any use of it while its volumes are renamed.

@@ -1,3 +1,4 @@
+use trilith_types::status::hosting::Hosting;
 use trilith_types::vms::Power;
 
 use super::*;

@@ -2,10 +2,8 @@
 
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
 use trilith_types::backoff::Backoff;
 use trilith_types::vms::Power;
-use utoipa::ToSchema;
 
 pub use crate::records::stored::vms::{History, PATIENCE, Stop};
 use crate::vms::Vm;

@@ -1,7 +1,6 @@
 //! Single situations, and a simulated cluster with random faults.
 
 use trilith_protocol::drain::Progress;
-use trilith_protocol::volumes::snapshots::Snapshot;
 use trilith_types::vms::{Disk, Ended, Firmware, RunState, Seen, Spec};
 
 use super::history::FAILURES_EXPIRE_SECONDS;

@@ -9,13 +9,14 @@ use trilith_protocol::volumes::snapshots::Snapshot;
 use trilith_types::subject::Subject as _;
 use trilith_types::vms::features::Features;
 use trilith_types::vms::live::Done;
-use trilith_types::vms::{Orders, Power, RunState, Seen};
+use trilith_types::vms::{Disk, Orders, Power, RunState, Seen};
 
 use super::*;
 use crate::records::{Key, Refusal, Transaction};
 use crate::vms::changes::disks::{DiskRequest, Fate, completed, requested};
 use crate::vms::changes::tests::World;
 use crate::vms::decision::tests::{ID, id, node, started, view, vm};
+use crate::vms::tasks::TaskState;
 use crate::vms::{decision, moves, snapshots};
 
 fn world(vm: &Vm) -> World {

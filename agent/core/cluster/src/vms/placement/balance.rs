@@ -7,7 +7,6 @@
 use std::cmp::{Ordering, Reverse};
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::{Deserialize, Serialize};
 use trilith_types::names::{NodeId, VmId};
 use trilith_types::vms::Power;
 

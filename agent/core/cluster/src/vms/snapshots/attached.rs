@@ -8,7 +8,6 @@ use serde_json::Value;
 use trilith_protocol::volumes::Command;
 use trilith_protocol::volumes::groups::GroupCommand;
 use trilith_protocol::volumes::snapshots::Snapshot;
-use trilith_types::names::VolumeId;
 use trilith_types::vms::{Attached, volumes};
 use utoipa::ToSchema;
 

@@ -3,13 +3,8 @@
 //! The controller writes the result into the [`Results`] before the snapshot is taken. A freeze is [`Freeze::Pending`] until the
 //! node reports the thaw, because only then is it certain that it has lasted.
 
-use std::fmt;
-
-use serde::{Deserialize, Serialize};
 use trilith_protocol::volumes::snapshots::{Freeze, Snapshot};
-use trilith_types::names::SnapshotName;
 use trilith_types::vms::live::Live;
-use utoipa::ToSchema;
 
 use super::{Action, freeze};
 use crate::records::format::NINTH;

@@ -3,9 +3,7 @@
 //! The record of the VM lists each one from before it is taken until it is deleted. Readers renew its time. The controller
 //! deletes it when that time is over and no clone needs it, so none remains after a client or a node has failed.
 
-use serde::{Deserialize, Serialize};
 use trilith_protocol::volumes::snapshots::Snapshot;
-use utoipa::ToSchema;
 
 use super::{Action, begun, refusal};
 pub use crate::records::stored::vms::snapshots::Temporary;

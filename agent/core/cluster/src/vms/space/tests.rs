@@ -1,5 +1,5 @@
 use trilith_node::ceph::space::sample::{SampleOsd, osds, replies};
-use trilith_types::vms::Schedule;
+use trilith_types::vms::{Power, Schedule};
 
 use super::*;
 use crate::vms::changes::control::{Signal, signalled};

@@ -8,11 +8,7 @@ use std::collections::BTreeMap;
 use std::mem;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
-use trilith_protocol::volumes::Command;
 use trilith_protocol::volumes::jobs::{Answers, Message};
-use trilith_types::names::VmId;
 
 pub use crate::records::stored::vms::Rollbacks;
 use crate::vms::Vm;

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use trilith_lifecycle::disks::choose::{Refusal, mismatch, verdict};
 use trilith_lifecycle::disks::paths::Physical;
+use trilith_lifecycle::disks::rule::DiskRule as _;
 use trilith_lifecycle::disks::{Block, is_virtual};
 use trilith_types::problem::Problem;
 

@@ -295,7 +295,7 @@ fn each_qemu_process_gets_its_virtual_function_once_and_can_still_move() {
         (step(&with, &done, "other"), functions::plugged(&with)),
         (None, vec![device.clone()])
     );
-    let stuck = |xml: &str| trilith_types::status::hosting::Vm::read(xml, |_| false).unwrap().stuck;
+    let stuck = |xml: &str| crate::vms::read_vm(xml, |_| false).unwrap().stuck;
     assert!(
         stuck(&with).is_none()
             && stuck(&with.replace("<teaming type='persistent'/>", "")).is_some()

@@ -1,4 +1,5 @@
 use trilith_config::cluster_file::load;
+use trilith_lifecycle::disks::rule::DiskRule as _;
 
 use super::super::disks::Disks;
 use super::*;

@@ -48,12 +48,12 @@ fn machine(
     let (uuid, name, xml) =
         (domain.get_uuid_string()?, domain.get_name()?, domain.get_xml_desc(0)?);
     let old_key = login.is_some_and(|login| login.switch(&xml).is_some());
-    let machine = Vm::read(&xml, is_shared).map(|vm| Vm {
+    let machine = trilith_node::vms::read_vm(&xml, is_shared).map(|vm| Vm {
         without: processor.unused(connect, &xml),
         old_key,
         ..vm
     });
-    Ok((uuid, machine.unwrap_or_else(|error| Vm::unknown(name, &error))))
+    Ok((uuid, machine.unwrap_or_else(|error| trilith_node::vms::unknown_vm(name, &error))))
 }
 
 /// Ceph's file system (linux/magic.h).

@@ -142,7 +142,7 @@ async fn site() -> Shared {
     let mut settings = api(1, super::records()).settings.clone();
     let file = include_str!("../../../../../../tests/networks/cluster.yaml");
     let config = trilith_config::cluster_file::load(file).unwrap();
-    settings.site = trilith_types::networks::Site::of(&config);
+    settings.site = config.site();
     settings.sealer = Some(Sealer::new("key".to_owned().into()));
     let api = Api::new(settings, None, Handle::in_memory(records));
     let rule = json!({"name": "all", "action": "drop", "direction": "in", "protocol": "any"});

@@ -12,37 +12,37 @@ pub struct Inventory {
     /// The format of the record.
     pub format: u16,
     /// The address of the target. Another address begins with an empty inventory.
-    location: String,
-    series: BTreeMap<String, Newest>,
+    pub(crate) location: String,
+    pub(crate) series: BTreeMap<String, Newest>,
     #[serde(default)]
-    count: Count,
+    pub(crate) count: Count,
     /// Why the last listing has failed.
-    problem: Option<String>,
+    pub(crate) problem: Option<String>,
     /// Why the recovery kit could not be copied to the target. The record has format 14 while it has this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    kit_problem: Option<String>,
+    pub(crate) kit_problem: Option<String>,
 }
 
 /// The number of all backups since the last job that may have deleted some.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Count {
     /// The [`writers`] that it includes.
-    jobs: BTreeSet<String>,
-    most: usize,
+    pub(crate) jobs: BTreeSet<String>,
+    pub(crate) most: usize,
     found: usize,
 }
 
 /// The newest backup of a series.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Newest {
-    id: BackupId,
-    name: String,
+    pub(crate) id: BackupId,
+    pub(crate) name: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    damage: Option<String>,
+    pub(crate) damage: Option<String>,
     /// Whether its freeze has failed, and its VM still exists.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     unfrozen: bool,
     /// When it was first missed, in seconds since 1970-01-01 UTC.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    missed: Option<u64>,
+    pub(crate) missed: Option<u64>,
 }

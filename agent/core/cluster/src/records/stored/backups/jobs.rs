@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 use trilith_types::names::{BackupName, NodeId, VmId, VmName};
+use trilith_types::vms::is_default;
 use utoipa::ToSchema;
 
 use super::{BackupId, Copies, Progress, Restore, Swap};

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use base64::prelude::Engine as _;
 use serde::{Deserialize, Serialize};
 use trilith_types::names::{ClusterName, NodeId};
 use utoipa::ToSchema;

@@ -57,11 +57,11 @@ impl Work {
         matches!(self.stage, Stage::Copy | Stage::Prepare | Stage::Mirror)
     }
 
-    fn needs_qemu(&self) -> bool {
+    pub(crate) fn needs_qemu(&self) -> bool {
         matches!(self.stage, Stage::Prepare | Stage::Mirror | Stage::Switch)
     }
 
-    fn target(&self, vm: &Vm) -> String {
+    pub(crate) fn target(&self, vm: &Vm) -> String {
         self.to.volume(&vm.id, self.number)
     }
 

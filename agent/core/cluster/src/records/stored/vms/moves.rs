@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use trilith_types::names::NodeId;
+use trilith_types::vms::is_default;
 use utoipa::ToSchema;
 
 /// The request to move a VM.

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use trilith_protocol::volumes::snapshots::{Freeze, Snapshot};
 use trilith_types::names::SnapshotName;
+use trilith_types::vms::is_default;
 use utoipa::ToSchema;
 
 /// An operation with a snapshot of a VM.

@@ -2,9 +2,6 @@
 //! clone the snapshot of a group.
 
 use trilith_protocol::volumes::snapshots::Snapshot;
-use trilith_types::names::NetName;
-use trilith_types::networks::{Records, Target};
-use trilith_types::vms::Spec;
 
 use crate::records::{Key, Refusal, Transaction, Versioned};
 use crate::vms::changes::Cluster;
@@ -42,51 +39,21 @@ pub(super) fn origin(
     Ok((of(given.cloned()), Key::of(vm).check(from.version)))
 }
 
-impl Spec {
-    /// Removes the addresses and the SMBIOS values that identify the VM of which this one is a copy.
-    pub fn drop_identity_of(&mut self, origin: &Self) {
-        self.disown_share();
-        self.disown_file();
-        if origin.is_router() {
-            self.keep_router_label_of(None);
-        }
-        for nic in &mut self.nics {
-            nic.mac.take_if(|mac| origin.nics.iter().any(|it| it.mac == Some(*mac)));
-            for other in origin.nics.iter().filter(|it| it.network == nic.network) {
-                nic.addresses.retain(|address| !other.addresses.contains(address));
-            }
-        }
-        let (own, other) = (&mut self.hardware.smbios, &origin.hardware.smbios);
-        own.uuid.take_if(|it| other.uuid.as_ref() == Some(&*it));
-        own.serial.take_if(|it| other.serial.as_ref() == Some(&*it));
-    }
-
-    /// Keeps a copy out of the load balancers of its origin, whose clients would get old data. It stays in the security
-    /// groups, because a port without any passes all connections.
-    pub fn leave_balancers_of(&mut self, origin: &Self, networks: &Records) {
-        let is_balanced = |group: &NetName| {
-            origin.nics.iter().any(|it| it.groups.contains(group))
-                && networks.publics.values().any(|it| it.target == Target::Group(group.clone()))
-        };
-        for nic in &mut self.nics {
-            nic.no_balancer |= nic.groups.iter().any(is_balanced);
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::{from_value, json};
+    use trilith_types::vms::Spec;
 
     use super::*;
     use crate::backups::restore::Planner;
+    use crate::networks::join;
+    use crate::networks::ports::PortChanges as _;
     use crate::networks::sample::Sample;
     use crate::records::format::NEWEST;
     use crate::records::stored::backups::SavedVm;
     use crate::vms::changes::create::draft;
     use crate::vms::changes::tests::{World, vm};
     use crate::vms::{Volumes, decision};
-    use trilith_types::networks::catalog::Catalog;
     use trilith_types::vms::Power;
 
     /// Whether the load balancer of the sample may choose a VM, which must be in its group.
@@ -94,7 +61,7 @@ mod tests {
         assert!(vm.spec.nics[0].groups.iter().any(|it| it.as_str() == "web"));
         let mut records = sample.records.clone();
         records.connect(vm).unwrap();
-        let catalog = Catalog::new(records, [vm].into_iter(), &[]);
+        let catalog = join::catalog(records, [vm].into_iter(), &[]);
         !catalog.candidates(&catalog.records.publics["site"]).is_empty()
     }
 

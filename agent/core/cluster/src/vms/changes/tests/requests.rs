@@ -1,5 +1,4 @@
 use serde_json::{from_value, json};
-use trilith_protocol::volumes::snapshots::Snapshot;
 use trilith_types::vms::Power;
 
 use super::{World, vm};

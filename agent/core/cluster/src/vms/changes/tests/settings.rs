@@ -3,7 +3,6 @@
 use proptest::prelude::*;
 use serde_json::{Value, from_value, json};
 use trilith_protocol::volumes::Command;
-use trilith_protocol::volumes::snapshots::Snapshot;
 use trilith_types::names::size;
 use trilith_types::status::hosting;
 use trilith_types::vms::{Power, Spec};

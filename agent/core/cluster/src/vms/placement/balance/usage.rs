@@ -5,8 +5,6 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-
 use crate::records::stored::vms::NOTABLE;
 pub use crate::records::stored::vms::Usage;
 

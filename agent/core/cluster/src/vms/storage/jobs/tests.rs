@@ -1,4 +1,3 @@
-use trilith_protocol::volumes::snapshots::Snapshot;
 use trilith_types::vms::Power;
 
 use super::*;
