@@ -15,12 +15,13 @@ use trilith_node::services::owned::{firewall, frr, networks};
 use trilith_node::vm_networks::names;
 use trilith_node::vms::definition;
 use trilith_types::names::{MacAddr, NetName, NodeId};
-use trilith_types::networks::catalog::{self, Catalog, Report};
 use trilith_types::networks::{Records, Site};
+use trilith_types::networks::catalog::{Catalog, Report, self};
 use trilith_types::vms::{Nic, Spec};
+use trilith_cluster::networks::changes::ObjectChanges as _;
 
 use crate::namespace::{Namespace, Running};
-use crate::traffic::{self, Frames};
+use crate::traffic::{Frames, self};
 
 /// The longest wait for a state.
 const PATIENCE: Duration = Duration::from_mins(1);

@@ -2,7 +2,7 @@
 //! `trilith-network` and `trilith-drain` are real. Two emulated nodes are too slow for Ceph and ZooKeeper, so the test writes
 //! the records and the requests of the controller, and starts a VM without disks.
 
-use std::fs::{self, File};
+use std::fs::{File, self};
 use std::io::{Seek as _, Write as _};
 use std::time::Duration;
 
@@ -21,9 +21,10 @@ use trilith_tests::command::{run, sh};
 use trilith_tests::machine::{Disk, Hardware, Nic, Place, Spec};
 use trilith_tests::network::{Network, Switch};
 use trilith_tests::node::Node;
-use trilith_types::networks::catalog::{self, Catalog};
 use trilith_types::networks::{Records, Site};
+use trilith_types::networks::catalog::{Catalog, self};
 use trilith_types::vms::features::Features;
+use trilith_cluster::networks::changes::ObjectChanges as _;
 
 /// The longest wait for a step of an emulated node, and of a VM in it.
 const SLOW: Duration = Duration::from_mins(15);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use trilith_cluster::fencing::{Availability, Fence, Hold, NewHold};
+use trilith_cluster::fencing::{Availability, Fence, NewHold};
 use trilith_cluster::shutdown::site::Progress;
 use trilith_cluster::shutdown::ups::Reading;
 use trilith_endpoints as endpoints;

@@ -59,7 +59,7 @@ pub(super) fn run(options: &Options) -> Result<Exit> {
             &format!("All VMs and nodes of {name} go off, until a person switches the servers on."),
         )?;
         let progress: Progress =
-            api.call(&endpoints::shut_down_cluster(), &()).map_err(explained)?;
+            api.call(&endpoints::shut_down_cluster(), &())?;
         eprintln!("the cluster shuts down; `trilith cluster shutdown --cancel` stops that");
         if !options.detach {
             follow(api, progress)?;

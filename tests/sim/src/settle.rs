@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use trilith_cluster::backups::jobs::Job;
-use trilith_cluster::backups::snapshots;
 use trilith_cluster::records::copy;
 use trilith_cluster::vms::storage::only_seeds;
 use trilith_cluster::vms::tasks::{Task, TaskState};

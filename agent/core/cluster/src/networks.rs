@@ -12,6 +12,6 @@ pub mod ports; // gives the cards of VMs their ports
 pub mod publish; // the names of VMs in the site's DNS
 #[cfg(any(test, feature = "samples"))]
 pub mod sample; // records for tests
-pub(crate) mod settings; // the domain, the reserved addresses and the ACL of a network
+pub mod settings; // the domain, the reserved addresses and the ACL of a network
 #[cfg(test)]
 mod tests;

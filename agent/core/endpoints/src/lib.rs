@@ -60,7 +60,7 @@ pub use volumes::*;
 
 /// The endpoints of the OpenAPI document.
 fn listed() -> impl Iterator<Item = &'static Endpoint> {
-    const TAGS: &[&[Endpoint]] = &[
+    const ENDPOINTS: &[&[Endpoint]] = &[
         access::ENDPOINTS,
         backups::ENDPOINTS,
         cluster::ENDPOINTS,
@@ -79,7 +79,7 @@ fn listed() -> impl Iterator<Item = &'static Endpoint> {
         vms::ENDPOINTS,
         volumes::ENDPOINTS,
     ];
-    TAGS.iter().copied().flatten()
+    ENDPOINTS.iter().copied().flatten()
 }
 
 /// All endpoints.

@@ -1,7 +1,5 @@
 //! Changes with their progress.
 
-#![expect(unused_qualifications, reason = "utoipa's macro qualifies the types of parameters")]
-
 use serde::Deserialize;
 use trilith_cluster::vms::tasks::view::TaskView;
 use trilith_cluster::vms::tasks::{TaskList, TaskState};

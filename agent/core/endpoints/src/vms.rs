@@ -1,7 +1,5 @@
 //! VMs, their disks, snapshots and consoles.
 
-#![expect(unused_qualifications, reason = "utoipa's macro qualifies the types of parameters")]
-
 use serde::Deserialize;
 use trilith_cluster::access::tickets::TicketView;
 use trilith_cluster::vms::api::{

@@ -44,7 +44,7 @@ pub struct Offer {
 pub struct OfferQuery {
     /// The IDs of [`Offer::changed`], separated by commas.
     #[serde(default)]
-    changed: String,
+    pub changed: String,
 }
 
 impl Offer {

@@ -124,7 +124,7 @@ fn replace_admin_key(content: &mut Content) -> Result<Option<String>> {
     let Some(old) = &content.secrets.ssh_admin else { return Ok(None) };
     let old = ssh_key::PrivateKey::from_openssh(old.reveal())
         .context("cannot read the SSH key in the secrets file: add --keep-lost-access")?;
-    let (key, public) = make::ssh_key(old.comment())?;
+    let (key, public) = make::ssh_key(old.comment().as_str_lossy())?;
     // The owner may have changed the comment that follows the data.
     let data =
         |line: &str| line.split(' ').nth(1).map(str::to_owned).context("an SSH key has no data");

@@ -23,6 +23,7 @@ use trilith_config::operators::{PORT, addresses};
 use trilith_protocol::configuration::{KEEP, Offer, PATH, TRIAL};
 use trilith_tests::command::run;
 use trilith_tests::lab::Lab;
+use rustls::crypto::aws_lc_rs::default_provider;
 
 /// Listens for these nodes in the operator's network.
 pub(super) async fn start(lab: &Lab, ids: &[u16]) -> Result<()> {
@@ -35,7 +36,8 @@ pub(super) async fn start(lab: &Lab, ids: &[u16]) -> Result<()> {
         let pem = |name: &str| {
             identity[name].as_str().map(str::as_bytes).context("a node has no certificate")
         };
-        let tls = ServerConfig::builder().with_no_client_auth().with_single_cert(
+        let builder = ServerConfig::builder_with_provider(default_provider().into());
+ let tls = builder.with_safe_default_protocol_versions()?.with_no_client_auth().with_single_cert(
             vec![CertificateDer::from_pem_slice(pem("certificate")?)?],
             PrivateKeyDer::from_pem_slice(pem("key")?)?,
         )?;

@@ -7,7 +7,6 @@ use std::sync::{Arc, OnceLock};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use trilith_cluster::shutdown::Action;
-use trilith_cluster::vms::certificates;
 use trilith_config::cluster_file::NetworkName;
 use trilith_host::fs::Durability;
 use trilith_protocol::volumes::variables;

@@ -68,7 +68,7 @@ fn parameters(endpoint: &Endpoint) -> Vec<path::Parameter> {
         match declared {
             Parameter::Query(name, value) => all.push(parameter(name, ParameterIn::Query, *value)),
             Parameter::Header(name, value) => {
-                all.push(parameter(name, ParameterIn::Header, *value))
+                all.push(parameter(name, ParameterIn::Header, *value));
             }
             Parameter::Fields(fields) => all.extend(fields()),
         }

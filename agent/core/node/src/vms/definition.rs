@@ -285,7 +285,6 @@ mod tests {
     use serde::Deserialize;
 
     use super::*;
-    use trilith_types::status::hosting::Vm;
 
     fn id() -> VmId {
         VmId::try_from("2f1f7a5e-0d1c-4c56-9a53-5a1d6ab0c0aa".to_owned()).unwrap()

@@ -7,13 +7,13 @@ use trilith_types::names::NodeId;
 /// A text, divided at one of its top-level keys.
 pub struct Section<'a> {
     /// The text before the key.
-    pub(crate) before: &'a str,
+    pub before: &'a str,
     /// The line with the key.
     pub(super) key: &'a str,
     /// The following lines that belong to the key.
     value: &'a str,
     /// The text behind them.
-    pub(crate) after: &'a str,
+    pub after: &'a str,
 }
 
 impl<'a> Section<'a> {

@@ -3,7 +3,6 @@
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 
-use trilith_cluster::backups::snapshots;
 use trilith_cluster::records::Refusal;
 use trilith_cluster::vms::changes::snapshot::{answers, freeze_of, ready, silent};
 use trilith_cluster::vms::snapshots::{

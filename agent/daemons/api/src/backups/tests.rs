@@ -11,7 +11,6 @@ use trilith_cluster::vms::Vm;
 use trilith_cluster::vms::moves::requested;
 use trilith_cluster::vms::snapshots::{Action, Witnesses, begun};
 use trilith_protocol::drain::Progress;
-use trilith_protocol::volumes::snapshots::Snapshot;
 use trilith_types::names::{NodeId, VmId};
 
 use super::groups::protected;

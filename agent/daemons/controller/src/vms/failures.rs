@@ -9,7 +9,6 @@ use trilith_cluster::fencing::patience::Patience;
 use trilith_cluster::fencing::{self, Facts, Fence, Step};
 use trilith_cluster::records::format::NINTH;
 use trilith_cluster::records::{Key, Snapshot, Table, Transaction, Versioned};
-use trilith_cluster::upstream;
 use trilith_cluster::vms::decision::{NodeView, View};
 use trilith_cluster::vms::placement;
 use trilith_cluster::vms::placement::prospects::Prospects;
@@ -219,7 +218,7 @@ impl<'a> Failures<'a> {
     /// The nodes that get no VMs because they have lost the upstream network.
     fn avoided(&self) -> BTreeSet<NodeId> {
         let live = self.reports.iter().filter(|(id, _)| self.is_alive(**id));
-        trilith_cluster::vms::placement::avoided(live.map(|(id, it)| (id, *it)))
+        placement::avoided(live.map(|(id, it)| (id, *it)))
     }
 
     /// The capacity of the nodes.

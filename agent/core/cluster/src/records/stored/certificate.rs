@@ -36,7 +36,7 @@ pub struct Issued {
     pub(crate) pem: Sealed,
     pub(crate) validity: Validity,
     /// The time of its arrival, by the clock of the cluster.
-    received: u64,
+    pub(crate) received: u64,
 }
 
 /// The lifetime of a certificate, by the clock of its authority.

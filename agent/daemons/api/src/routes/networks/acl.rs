@@ -3,6 +3,7 @@
 use axum::Json;
 use trilith_cluster::networks::api::{NetworkView, NewAclRule};
 use trilith_types::names::NetName;
+use trilith_cluster::networks::settings::{NetworkSettings as _, SettingChanges as _};
 
 use super::nets::edit;
 use crate::call::Call;

@@ -5,6 +5,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use trilith_cluster::networks::api::{GroupList, GroupRules};
 use trilith_types::networks::{Group, Records};
+use trilith_cluster::networks::changes::ObjectChanges as _;
 
 use super::{change, parse};
 use crate::api::Shared;

@@ -7,6 +7,7 @@ use trilith_cluster::networks::api::{NewPublic, PublicList, PublicView};
 use trilith_cluster::vms::changes::networks::target;
 use trilith_types::networks::Public;
 use trilith_types::networks::catalog::Catalog;
+use trilith_cluster::networks::changes::ObjectChanges as _;
 
 use super::{catalog, change, parse};
 use crate::api::Shared;

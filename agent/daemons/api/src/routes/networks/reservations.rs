@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use axum::Json;
 use trilith_cluster::networks::api::NetworkView;
 use trilith_types::networks::Reservation;
+use trilith_cluster::networks::settings::{NetworkSettings as _, SettingChanges as _};
 
 use super::nets::edit;
 use crate::call::Call;

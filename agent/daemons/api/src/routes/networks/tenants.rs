@@ -4,6 +4,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use trilith_cluster::networks::api::TenantList;
+use trilith_cluster::networks::changes::ObjectChanges as _;
 
 use super::{change, parse};
 use crate::api::Shared;

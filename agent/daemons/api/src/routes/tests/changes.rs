@@ -1,4 +1,4 @@
-use trilith_cluster::vms::snapshots::{self, Action, begun};
+use trilith_cluster::vms::snapshots::{Action, begun};
 use trilith_cluster::vms::tasks::{Goal, Task};
 use trilith_protocol::keeper::Status;
 

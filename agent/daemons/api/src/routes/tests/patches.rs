@@ -74,7 +74,7 @@ fn others() -> Value {
 }
 
 fn document() -> Value {
-    json!(document::complete(documented().into_openapi()))
+    json!(trilith_endpoints::document())
 }
 
 /// The JSON pointers of all fields of a schema, at every depth.

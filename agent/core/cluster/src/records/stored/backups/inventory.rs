@@ -29,7 +29,7 @@ pub(crate) struct Count {
     /// The [`writers`] that it includes.
     pub(crate) jobs: BTreeSet<String>,
     pub(crate) most: usize,
-    found: usize,
+    pub(crate) found: usize,
 }
 
 /// The newest backup of a series.
@@ -41,7 +41,7 @@ pub(crate) struct Newest {
     pub(crate) damage: Option<String>,
     /// Whether its freeze has failed, and its VM still exists.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    unfrozen: bool,
+    pub(crate) unfrozen: bool,
     /// When it was first missed, in seconds since 1970-01-01 UTC.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) missed: Option<u64>,
