@@ -5,11 +5,11 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
+use trilith_cluster::networks::cards::UnfilteredPorts as _;
+use trilith_cluster::networks::changes::ObjectChanges as _;
 use trilith_nftables::{Nftables, Sets};
 use trilith_protocol::keeper::filter::{Edit, Table};
 use trilith_types::names::MacAddr;
-use trilith_cluster::networks::cards::UnfilteredPorts as _;
-use trilith_cluster::networks::changes::ObjectChanges as _;
 
 use crate::services::offers;
 use crate::traffic::{Frames, SILENCE, Stream, contains, frame};

@@ -6,7 +6,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
+use trilith_cluster::networks::changes::ObjectChanges as _;
 use trilith_cluster::networks::join;
+use trilith_cluster::networks::ports::PortChanges as _;
 use trilith_cluster::vms::{Start, Vm};
 use trilith_config::bundle::Bundle;
 use trilith_node::desired;
@@ -15,13 +17,12 @@ use trilith_node::services::owned::{firewall, frr, networks};
 use trilith_node::vm_networks::names;
 use trilith_node::vms::definition;
 use trilith_types::names::{MacAddr, NetName, NodeId};
+use trilith_types::networks::catalog::{self, Report};
 use trilith_types::networks::{Records, Site};
-use trilith_types::networks::catalog::{Catalog, Report, self};
 use trilith_types::vms::{Nic, Spec};
-use trilith_cluster::networks::changes::ObjectChanges as _;
 
 use crate::namespace::{Namespace, Running};
-use crate::traffic::{Frames, self};
+use crate::traffic::{self, Frames};
 
 /// The longest wait for a state.
 const PATIENCE: Duration = Duration::from_mins(1);

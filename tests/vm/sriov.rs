@@ -2,13 +2,15 @@
 //! `trilith-network` and `trilith-drain` are real. Two emulated nodes are too slow for Ceph and ZooKeeper, so the test writes
 //! the records and the requests of the controller, and starts a VM without disks.
 
-use std::fs::{File, self};
+use std::fs::{self, File};
 use std::io::{Seek as _, Write as _};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
+use trilith_cluster::networks::changes::ObjectChanges as _;
 use trilith_cluster::networks::join;
+use trilith_cluster::networks::ports::PortChanges as _;
 use trilith_cluster::vms::Vm;
 use trilith_config::cluster_file;
 use trilith_node::vms::arrival;
@@ -21,10 +23,8 @@ use trilith_tests::command::{run, sh};
 use trilith_tests::machine::{Disk, Hardware, Nic, Place, Spec};
 use trilith_tests::network::{Network, Switch};
 use trilith_tests::node::Node;
-use trilith_types::networks::{Records, Site};
-use trilith_types::networks::catalog::{Catalog, self};
+use trilith_types::networks::{Records, Site, catalog};
 use trilith_types::vms::features::Features;
-use trilith_cluster::networks::changes::ObjectChanges as _;
 
 /// The longest wait for a step of an emulated node, and of a VM in it.
 const SLOW: Duration = Duration::from_mins(15);

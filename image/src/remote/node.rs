@@ -19,19 +19,19 @@ use trilith_cluster::shutdown::Action;
 use trilith_config::cluster_file::DiskSelector;
 use trilith_config::operators;
 use trilith_config::secrets::Secret;
-use trilith_node::diagnosis::{DISKS, LOGS, NET, PARTS, STATUS};
-use trilith_node::diagnosis::disks::{Disk, TriedRule, self};
-use trilith_node::diagnosis::hardware::{Component, self};
+use trilith_lifecycle::disks::rule::DiskRule as _;
+use trilith_node::diagnosis::disks::{self, Disk, TriedRule};
+use trilith_node::diagnosis::hardware::{self, Component};
 use trilith_node::diagnosis::journal::Line;
 use trilith_node::diagnosis::net::Net;
+use trilith_node::diagnosis::{DISKS, LOGS, NET, PARTS, STATUS};
 use trilith_types::names::{ClusterName, NodeName};
 use trilith_types::status::{NodeStatus, text};
-use trilith_lifecycle::disks::rule::DiskRule as _;
 
 use super::api::Api;
 use super::login::store;
 use crate::cluster::{Access, Cluster, config, file, nodes, operator};
-use crate::exit::{Exit, self};
+use crate::exit::{self, Exit};
 use agent::Agent;
 
 /// Inspect, restart or retire a node, replace a disk, or move its VMs away.

@@ -58,8 +58,7 @@ pub(super) fn run(options: &Options) -> Result<Exit> {
             options.yes,
             &format!("All VMs and nodes of {name} go off, until a person switches the servers on."),
         )?;
-        let progress: Progress =
-            api.call(&endpoints::shut_down_cluster(), &())?;
+        let progress: Progress = api.call(&endpoints::shut_down_cluster(), &())?;
         eprintln!("the cluster shuts down; `trilith cluster shutdown --cancel` stops that");
         if !options.detach {
             follow(api, progress)?;

@@ -89,6 +89,8 @@ macro_rules! endpoints {
 }
 pub(crate) use endpoints;
 
+pub(crate) mod call; // a client's request to an endpoint
+
 /// The type that a declaration names, if it names one.
 pub(crate) type OrNothing<T = Nothing> = T;
 

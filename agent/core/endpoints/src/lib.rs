@@ -9,7 +9,6 @@
 //! assert_eq!(call.target().url, "/v1/vms/web01/trash?plan=true");
 //! ```
 
-mod call; // a client's request to an endpoint
 pub mod content; // the bodies of requests and answers
 mod declaration; // the form of a declaration
 mod document; // the OpenAPI document
@@ -37,8 +36,8 @@ mod volumes;
 
 pub use access::*;
 pub use backups::*;
-pub use call::{Call, CallOf, Target};
 pub use cluster::*;
+pub use declaration::call::{Call, CallOf, Target};
 pub use declaration::{Declaration, Endpoint, Method};
 pub use document::document;
 pub use images::*;

@@ -14,6 +14,7 @@ use hyper::server::conn::http1;
 use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
 use rustls::ServerConfig;
+use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::json;
@@ -23,7 +24,6 @@ use trilith_config::operators::{PORT, addresses};
 use trilith_protocol::configuration::{KEEP, Offer, PATH, TRIAL};
 use trilith_tests::command::run;
 use trilith_tests::lab::Lab;
-use rustls::crypto::aws_lc_rs::default_provider;
 
 /// Listens for these nodes in the operator's network.
 pub(super) async fn start(lab: &Lab, ids: &[u16]) -> Result<()> {
@@ -37,10 +37,11 @@ pub(super) async fn start(lab: &Lab, ids: &[u16]) -> Result<()> {
             identity[name].as_str().map(str::as_bytes).context("a node has no certificate")
         };
         let builder = ServerConfig::builder_with_provider(default_provider().into());
- let tls = builder.with_safe_default_protocol_versions()?.with_no_client_auth().with_single_cert(
-            vec![CertificateDer::from_pem_slice(pem("certificate")?)?],
-            PrivateKeyDer::from_pem_slice(pem("key")?)?,
-        )?;
+        let tls =
+            builder.with_safe_default_protocol_versions()?.with_no_client_auth().with_single_cert(
+                vec![CertificateDer::from_pem_slice(pem("certificate")?)?],
+                PrivateKeyDer::from_pem_slice(pem("key")?)?,
+            )?;
         let configuration =
             json!({"node": id, "edition": "0", "cluster_file": file, "secrets": ""});
         let routes = routes(configuration.to_string().into(), status.clone());

@@ -3,9 +3,9 @@ use std::fmt::Write as _;
 
 use proptest::prelude::*;
 use serde_json::json;
+use trilith_cluster::networks::cards::UnfilteredPorts as _;
 use trilith_cluster::networks::sample::{CLUSTER, Sample};
 use trilith_config::cluster_file;
-use trilith_cluster::networks::cards::UnfilteredPorts as _;
 
 use super::kernel::{Kind, Link, Object, Observed, Seen, Step};
 use super::router::owner;

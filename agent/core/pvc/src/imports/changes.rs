@@ -1,7 +1,7 @@
 //! The transactions of an import, from its first round to its VM.
 
 use trilith_cluster::networks::cards::check_nodes;
-use trilith_cluster::networks::ports::{check_macs, PortChanges as _};
+use trilith_cluster::networks::ports::{PortChanges as _, check_macs};
 use trilith_cluster::records::{Key, Refusal, Snapshot, Table, Transaction, Versioned};
 use trilith_cluster::vms::Vm;
 use trilith_cluster::vms::api::check;

@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, split};
-use tokio::sync::watch::{Receiver, Sender, self};
+use tokio::sync::watch::{self, Receiver, Sender};
 use tokio::time::sleep;
+use trilith_cluster::networks::cards::UnfilteredPorts as _;
 use trilith_cluster::records::Snapshot;
 use trilith_cluster::vms::{NodeVms, Vm, targets};
 use trilith_config::cluster_file::availability::Policy;
@@ -18,7 +19,6 @@ use trilith_node::vms::definition::macs;
 use trilith_protocol::keeper::promise::Promise;
 use trilith_protocol::keeper::{Orders, SOCKET, STORED_FENCES, STORED_ORDERS, Status, guard};
 use trilith_types::names::{NodeId, VmId};
-use trilith_cluster::networks::cards::UnfilteredPorts as _;
 
 use super::agent::State;
 use super::stored::StoredFences;

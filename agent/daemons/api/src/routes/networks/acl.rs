@@ -2,8 +2,8 @@
 
 use axum::Json;
 use trilith_cluster::networks::api::{NetworkView, NewAclRule};
-use trilith_types::names::NetName;
 use trilith_cluster::networks::settings::{NetworkSettings as _, SettingChanges as _};
+use trilith_types::names::NetName;
 
 use super::nets::edit;
 use crate::call::Call;

@@ -4,8 +4,8 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use trilith_cluster::networks::api::{GroupList, GroupRules};
-use trilith_types::networks::{Group, Records};
 use trilith_cluster::networks::changes::ObjectChanges as _;
+use trilith_types::networks::{Group, Records};
 
 use super::{change, parse};
 use crate::api::Shared;

@@ -5,11 +5,11 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use serde_json::{Value, json};
 use trilith_cluster::networks::api::{ChangeNetwork, NetworkList, NetworkView, NewNetwork};
+use trilith_cluster::networks::changes::ObjectChanges as _;
+use trilith_cluster::networks::settings::NetworkSettings as _;
 use trilith_cluster::records::Refusal;
 use trilith_types::names::NetName;
 use trilith_types::networks::{Network, Records, Site};
-use trilith_cluster::networks::changes::ObjectChanges as _;
-use trilith_cluster::networks::settings::NetworkSettings as _;
 
 use super::{change, parse};
 use crate::api::Shared;

@@ -4,10 +4,10 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use trilith_cluster::networks::api::{NewPublic, PublicList, PublicView};
+use trilith_cluster::networks::changes::ObjectChanges as _;
 use trilith_cluster::vms::changes::networks::target;
 use trilith_types::networks::Public;
 use trilith_types::networks::catalog::Catalog;
-use trilith_cluster::networks::changes::ObjectChanges as _;
 
 use super::{catalog, change, parse};
 use crate::api::Shared;

@@ -4,8 +4,8 @@ use std::net::IpAddr;
 
 use axum::Json;
 use trilith_cluster::networks::api::NetworkView;
-use trilith_types::networks::Reservation;
 use trilith_cluster::networks::settings::{NetworkSettings as _, SettingChanges as _};
+use trilith_types::networks::Reservation;
 
 use super::nets::edit;
 use crate::call::Call;

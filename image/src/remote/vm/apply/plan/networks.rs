@@ -3,17 +3,19 @@
 use std::collections::BTreeSet;
 
 use trilith_cluster::networks::api::{ChangeNetwork, GroupRules, NewNetwork};
+use trilith_cluster::networks::changes::ObjectChanges as _;
+use trilith_cluster::networks::settings::NetworkSettings as _;
 use trilith_cluster::records::Refusal;
 use trilith_cluster::vms::file::{GroupEntry, NetworkEntry};
 use trilith_types::names::{DomainName, NetName, Span};
 use trilith_types::networks::rules::{Protocol, Rule};
-use trilith_types::networks::{DEFAULT_TENANT, Exit, Group, Network, Overlay, Site, SiteTrunk, Target};
+use trilith_types::networks::{
+    DEFAULT_TENANT, Exit, Group, Network, Overlay, Site, SiteTrunk, Target,
+};
 use trilith_types::vms::{Nic, Spec};
-use trilith_cluster::networks::changes::ObjectChanges as _;
-use trilith_cluster::networks::settings::NetworkSettings as _;
 
 use super::{Planner, Request, losses};
-use crate::remote::vm::apply::format::{differences, self};
+use crate::remote::vm::apply::format::{self, differences};
 
 impl Planner<'_> {
     pub(super) fn networks(&mut self) {

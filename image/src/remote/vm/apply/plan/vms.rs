@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use trilith_cluster::networks::ports::PortChanges as _;
+use trilith_cluster::vms::api::check::{self, Known, NO_ARM};
 use trilith_cluster::vms::api::{CreateVms, Fault, SeedRequest, ViewState, VmView};
-use trilith_cluster::vms::api::check::{Known, NO_ARM, self};
 use trilith_cluster::vms::file::{OWNER, SEED};
 use trilith_cluster::vms::seed::change::ChangeSeed;
 use trilith_cluster::vms::volume::VolumeState;
 use trilith_types::names::{ImageName, LabelKey, LabelValue, VmName, VolumeName};
 use trilith_types::vms::{Power, Spec};
-use trilith_cluster::networks::ports::PortChanges as _;
 
 use super::{Planner, Request, Step, losses};
 use crate::remote::vm::apply::digests;

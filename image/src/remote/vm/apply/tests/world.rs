@@ -3,23 +3,23 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{from_value, json};
+use trilith_cluster::networks::changes::ObjectChanges as _;
+use trilith_cluster::networks::settings::NetworkSettings as _;
 use trilith_cluster::records::format::NEWEST;
 use trilith_cluster::records::{Key, Refusal, Snapshot, Transaction, Versioned};
 use trilith_cluster::vms::api::view::Revision;
 use trilith_cluster::vms::api::{ChangeVm, VmView, spec_patch};
-use trilith_cluster::vms::{Image, NodeVms, Start, Vm, Volumes};
-use trilith_cluster::vms::changes::{Cluster, Draft, attach, create, edit, trash, volumes, self};
+use trilith_cluster::vms::changes::{self, Cluster, Draft, attach, create, edit, trash, volumes};
 use trilith_cluster::vms::seed::digest;
 use trilith_cluster::vms::tasks::Goal;
 use trilith_cluster::vms::volume::Volume;
+use trilith_cluster::vms::{Image, NodeVms, Start, Vm, Volumes};
 use trilith_config::secrets::sealing::Sealer;
 use trilith_node::render::api::settings::Settings;
 use trilith_types::names::{NetName, NodeId, NodeName, Span, TaskId, VmId};
 use trilith_types::networks::Overlay;
 use trilith_types::patch::merge;
 use trilith_types::vms::Power;
-use trilith_cluster::networks::changes::ObjectChanges as _;
-use trilith_cluster::networks::settings::NetworkSettings as _;
 
 use crate::remote::vm::apply::plan::{Request, Step};
 use crate::remote::vm::apply::state::{State, by};
