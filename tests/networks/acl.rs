@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use serde_json::{from_value, json};
-use trilith_cluster::networks::settings::NetworkSettings as _;
+use trilith_cluster::networks::settings::{NetworkSettings as _, SettingChanges as _};
 
 use crate::services::{offers, question};
 use crate::traffic::{Stream, ask, refused};
