@@ -48,8 +48,8 @@ pub(crate) fn new(cluster: &str, now: OffsetDateTime) -> anyhow::Result<KeyPair>
     params.distinguished_name.push(DnType::CommonName, format!("authority {number:08x}"));
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    let key =
-        rcgen::KeyPair::generate().context("cannot create the key of the certificate authority")?;
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
+        .context("cannot create the key of the certificate authority")?;
     let certificate =
         params.self_signed(&key).context("cannot create the certificate authority")?;
     pair(certificate.der(), &key)
@@ -83,7 +83,8 @@ pub(crate) fn issue(
     let addresses = names.addresses.iter().map(|address| Ok(SanType::IpAddress(*address)));
     let names: Result<Vec<SanType>, rcgen::Error> = dns.chain(addresses).collect();
     params.subject_alt_names = names.context("a name is not allowed in a certificate")?;
-    let key = rcgen::KeyPair::generate().context("cannot create a key")?;
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
+        .context("cannot create a key")?;
     let certificate =
         params.signed_by(&key, &issuer(authority)?).context("cannot create a certificate")?;
     pair(certificate.der(), &key)

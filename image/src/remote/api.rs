@@ -162,7 +162,9 @@ impl Api {
     {
         let answer = self.request(CONVERTED, |host| {
             let request = head(call.target(), host);
-            let request = headers.iter().fold(request, |it, (name, value)| it.header(*name, value));
+            let request = headers
+                .iter()
+                .fold(request, |it, (name, value)| it.header(*name, value.as_bytes()));
             Ok(request.header(CONTENT_TYPE, "application/octet-stream").body(file()?)?)
         })?;
         read(&self.whole(answer)?)
@@ -177,7 +179,9 @@ impl Api {
         let plan = call.clone().plan();
         let answer = self.request(ANSWER, |host| {
             let request = head(plan.target(), host);
-            let request = headers.iter().fold(request, |it, (name, value)| it.header(*name, value));
+            let request = headers
+                .iter()
+                .fold(request, |it, (name, value)| it.header(*name, value.as_bytes()));
             Ok(request.body(Full::<Bytes>::default())?)
         })?;
         Ok(number(&answer, extents::OFFSET).unwrap_or_default())

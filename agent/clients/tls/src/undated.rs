@@ -71,7 +71,11 @@ mod tests {
         let mut params = CertificateParams::new(["n1".to_owned()]).unwrap();
         params.not_before = date_time_ymd(year, 1, 1);
         params.not_after = date_time_ymd(year, 2, 1);
-        params.self_signed(&KeyPair::generate().unwrap()).unwrap().der().clone()
+        params
+            .self_signed(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap())
+            .unwrap()
+            .der()
+            .clone()
     }
 
     #[test]

@@ -161,7 +161,10 @@ pub(crate) fn named(pem: &Secret) -> Result<Arc<ServerConfig>, TlsError> {
 /// The configuration for the validators of an authority, which may have only TLS 1.2.
 fn challenge(name: &str, proof: &str) -> Result<Arc<ServerConfig>, BoxError> {
     let digest = <[u8; 32]>::try_from(BASE64_URL_SAFE_NO_PAD.decode(proof)?.as_slice())?;
-    let (key, mut params) = (KeyPair::generate()?, CertificateParams::new([name.to_owned()])?);
+    let (key, mut params) = (
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?,
+        CertificateParams::new([name.to_owned()])?,
+    );
     params.custom_extensions.push(CustomExtension::new_acme_identifier(&digest));
     let chain = vec![params.self_signed(&key)?.der().clone()];
     let key = any_supported_type(&PrivateKeyDer::Pkcs8(key.serialize_der().into()))?;

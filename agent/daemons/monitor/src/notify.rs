@@ -231,7 +231,7 @@ async fn post(monitor: &Monitor, to: &Webhook, message: &Message) -> Result<()> 
     let requests = message.bodies(format, token, now()).into_iter().map(|body| {
         let request = client.post(url.clone()).header(CONTENT_TYPE, kind).body(body);
         call(match token.filter(|_| format != HookFormat::Pagerduty) {
-            Some(whole) if whole.contains(' ') => request.header(AUTHORIZATION, whole),
+            Some(whole) if whole.contains(' ') => request.header(AUTHORIZATION, whole.as_bytes()),
             Some(token) => request.bearer_auth(token),
             None => request,
         })

@@ -177,11 +177,19 @@ mod tests {
 
     /// Returns the chain of a node of a new cluster, and the fingerprint of its authority.
     fn node() -> (Chain, Fingerprint) {
-        let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+        let (mut params, key) = (
+            CertificateParams::default(),
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+        );
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         let authority = params.self_signed(&key).unwrap().der().clone();
         let own = CertificateParams::new(["n1".to_owned()]).unwrap();
-        let own = own.signed_by(&KeyPair::generate().unwrap(), &Issuer::new(params, key)).unwrap();
+        let own = own
+            .signed_by(
+                &KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+                &Issuer::new(params, key),
+            )
+            .unwrap();
         let fingerprint = hex(&sha256_bytes(&authority)).try_into().unwrap();
         let name = "n1".try_into().unwrap();
         (Chain { name, own: own.der().clone(), issuers: vec![authority] }, fingerprint)

@@ -101,11 +101,11 @@ pub(super) fn run(
     }
     let releases = &options.releases(file);
     let keys = options.routine.keys.clone().unwrap_or_else(|| keys::beside(file, &update.trust));
+    let mut publisher = open(options, (releases, &keys), update)?;
     let operator = admin(options, file, cluster)?;
     let mut way = Way::new(cluster, operator, options.address);
     let view = way.view()?;
     super::oldest::check(&way, &view)?;
-    let mut publisher = open(options, (releases, &keys), update)?;
     if options.routine.recover {
         recover(&way, &view, without, &mut publisher)?;
     }

@@ -39,7 +39,8 @@ async fn answer(request: Builder) -> Response {
 }
 
 pub(super) fn cookie(token: &str) -> Builder {
-    Request::builder().header("cookie", format!("other=ä; __Host-trilith={token}; last=1"))
+    let cookies = format!("other=ä; __Host-trilith={token}; last=1");
+    Request::builder().header("cookie", cookies.as_bytes())
 }
 
 #[tokio::test]
