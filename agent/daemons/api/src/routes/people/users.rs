@@ -82,6 +82,8 @@ pub(super) async fn delete(
 /// A new invitation, and its link unless it is only planned.
 fn invitation(call: &Call, lifetime: u64) -> Result<(Invitation, Option<Secret>), Failure> {
     let api = &call.api;
+    // Only coordinators have the key. On another node, this refers the client to one.
+    call.records()?;
     sealer(api)?;
     let (invitation, secret) = Invitation::new(&random()?, lifetime, now())?;
     // Browsers do not send the fragment, so it appears in no log.
