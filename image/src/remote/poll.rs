@@ -1,5 +1,6 @@
 //! Waits for tasks, jobs and other objects whose state the tool must read again and again.
 
+use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
@@ -9,7 +10,7 @@ use trilith_endpoints::Call;
 use super::api::{Api, Refusal};
 
 /// The time between two questions.
-const AGAIN: Duration = Duration::from_millis(300);
+pub(super) const AGAIN: Duration = Duration::from_millis(300);
 /// The time for which no node has to answer, as during an election.
 const SILENCE: Duration = Duration::from_mins(2);
 
@@ -46,15 +47,38 @@ pub(super) fn poll_until<T: DeserializeOwned>(
 /// Reads an object again after a short pause.
 ///
 /// # Errors
-/// The API refuses the request, or no node answers for [`SILENCE`].
+/// Those of [`read`].
 pub(super) fn poll<T: DeserializeOwned>(api: &mut Api, call: &Call<(), T>) -> Result<T> {
+    sleep(AGAIN);
+    read(api, call)
+}
+
+/// Reads an object, and repeats the request while no node answers.
+///
+/// # Errors
+/// The API refuses the request, or no node answers for [`SILENCE`].
+pub(super) fn read<T: DeserializeOwned>(api: &mut Api, call: &Call<(), T>) -> Result<T> {
     let begin = Instant::now();
+    repeat(api, |api| api.get(call), |_| true, |_| begin.elapsed() < SILENCE)
+}
+
+/// Repeats a question until its answer is final, the API refuses it, or no time is left. Returns the last result.
+pub(super) fn repeat<T>(
+    api: &mut Api,
+    mut ask: impl FnMut(&mut Api) -> Result<T>,
+    is_final: impl Fn(&T) -> bool,
+    mut has_time: impl FnMut(&mut Api) -> bool,
+) -> Result<T> {
     loop {
-        // No event reports a change.
-        std::thread::sleep(AGAIN);
-        match api.get(call) {
-            Err(error) if !error.is::<Refusal>() && begin.elapsed() < SILENCE => {}
-            answer => return answer,
+        let result = ask(api);
+        let has_ended = match &result {
+            Ok(answer) => is_final(answer),
+            Err(error) => error.is::<Refusal>(),
+        };
+        if has_ended || !has_time(api) {
+            return result;
         }
+        // No event reports a change.
+        sleep(AGAIN);
     }
 }

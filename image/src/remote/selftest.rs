@@ -16,15 +16,14 @@ use clap::Args;
 use tokio::signal::unix::{SignalKind, signal};
 use trilith_cluster::selftest::Reason;
 
-use super::api::{Api, Refusal};
+use super::api::Api;
 use super::node::agent;
+use super::poll::repeat;
 use super::show::{Output, print};
 use crate::exit::{self, Exit};
 use patience::{Patience, Subject};
 use report::Report;
 
-/// The pause between two questions for a state.
-const AGAIN: Duration = Duration::from_millis(300);
 /// The time for which a step of the VM waits while no work before it advances.
 const STEP: Duration = Duration::from_mins(5);
 
@@ -116,16 +115,12 @@ fn until<T>(
     api: &mut Api,
     limit: Duration,
     subject: Subject<'_>,
-    mut ask: impl FnMut(&mut Api) -> Result<Option<T>>,
+    ask: impl FnMut(&mut Api) -> Result<Option<T>>,
 ) -> Result<Option<T>> {
-    let (begin, mut patience) = (Instant::now(), Patience::default());
-    loop {
+    let begin = Instant::now();
+    let mut patience = Patience::default();
+    repeat(api, ask, Option::is_some, |api| {
         patience.look(api, subject, begin.elapsed());
-        match ask(api) {
-            Ok(None) if patience.idle(begin.elapsed()) < limit => {}
-            Err(error) if !error.is::<Refusal>() && patience.idle(begin.elapsed()) < limit => {}
-            answer => return answer,
-        }
-        thread::sleep(AGAIN);
-    }
+        patience.idle(begin.elapsed()) < limit
+    })
 }

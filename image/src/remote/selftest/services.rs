@@ -8,10 +8,11 @@ use trilith_cluster::selftest::{Check, Fault, Line, Outcome, Reason, guest};
 use trilith_config::cluster_file::Node;
 use trilith_endpoints as endpoints;
 
+use super::is_interrupted;
 use super::nodes::{Access, ask};
 use super::report::Report;
-use super::{AGAIN, is_interrupted};
 use crate::remote::api::{Api, is_missing};
+use crate::remote::poll::AGAIN;
 
 /// The time in which the coordinators choose one that fences.
 const ELECTION: Duration = Duration::from_secs(30);
