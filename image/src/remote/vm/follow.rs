@@ -11,6 +11,7 @@ use trilith_endpoints as endpoints;
 use super::text;
 use crate::progress::Progress;
 use crate::remote::api::{Api, is_missing};
+use crate::remote::poll::read;
 
 /// Time in seconds for which the API holds back an answer without news.
 const HELD: u64 = 2;
@@ -58,19 +59,20 @@ pub(super) fn follow(api: &mut Api, vms: Vec<VmView>, goal: Goal) -> Result<Outc
                 }
                 outcome.vms.push(vm);
             }
-            Some(limit) if since.elapsed() > limit => {
-                let state = text::progress(&vm);
-                outcome.failed.push(format!("{state}; `trilith vm show {}` shows more", vm.name));
-                outcome.vms.push(vm);
-            }
             Some(_) => match news(api, &vm, goal)? {
-                Some(new) if text::progress(&new) == text::progress(&vm) => {
-                    waiting.push_back((new, since));
-                }
-                Some(new) => {
+                Some(new) if text::progress(&new) != text::progress(&vm) => {
                     progress.step(&text::progress(&new));
                     waiting.push_back((new, Instant::now()));
                 }
+                // Only a new answer can end the wait: the last one may be from before a lost connection.
+                Some(new) if limit(&new, goal).is_some_and(|limit| since.elapsed() > limit) => {
+                    let state = text::progress(&new);
+                    outcome
+                        .failed
+                        .push(format!("{state}; `trilith vm show {}` shows more", new.name));
+                    outcome.vms.push(new);
+                }
+                Some(new) => waiting.push_back((new, since)),
                 None => {
                     progress.step(&format!("{}: deleted", vm.name));
                     if goal != Goal::Gone {
@@ -103,10 +105,10 @@ fn limit(vm: &VmView, goal: Goal) -> Option<Duration> {
 /// Waits a moment for another state. Returns `None` if the VM is gone.
 fn news(api: &mut Api, vm: &VmView, goal: Goal) -> Result<Option<VmView>> {
     let call = endpoints::get_vm(&vm.name).query("wait", &HELD).query("version", &vm.version);
-    let mut answer = api.get(&call);
+    let mut answer = read(api, &call);
     if goal != Goal::Gone && answer.as_ref().is_err_and(is_missing) {
         sleep(LEARNS);
-        answer = api.get(&call);
+        answer = read(api, &call);
     }
     match answer {
         Err(error) if is_missing(&error) => Ok(None),
