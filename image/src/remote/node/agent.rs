@@ -35,9 +35,6 @@ const CONNECT: Duration = Duration::from_secs(5);
 /// Timeout of an answer. Disks may take half a minute to report their health.
 const ANSWER: Duration = Duration::from_mins(1);
 
-/// The description of an error of TLS.
-const REFUSED: &str = "the node does not accept the operator certificate, which has expired or belongs to another cluster; \
-                       `trilith cluster operator` creates a new one";
 /// The description of a connection that ends without a reason. An agent that restarts causes this, and so does a revoked
 /// certificate.
 const CLOSED: &str = "the connection was closed; only if this happens every time, the node does not accept the operator certificate";
@@ -51,6 +48,14 @@ pub(crate) struct Agent {
 
 /// The same connection for asynchronous requests.
 pub(crate) type Sender = SendRequest<Full<Bytes>>;
+
+/// The context of an error of TLS.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the node does not accept the operator certificate, which has expired or belongs to another cluster; \
+     `trilith cluster operator` creates a new one"
+)]
+struct CertificateRefused;
 
 /// A refused request, with the node's reason.
 #[derive(Debug)]
@@ -227,25 +232,25 @@ async fn send(sender: &mut Sender, request: Request<Full<Bytes>>) -> Result<Resp
 
 /// Describes a failed TLS handshake.
 pub(crate) fn failed_handshake(error: io::Error) -> anyhow::Error {
-    let text = if is_of_tls(&error) {
-        REFUSED
-    } else {
-        "the connection was closed during the TLS handshake"
-    };
-    anyhow!(error).context(text)
+    if is_of_tls(&error) {
+        return anyhow!(error).context(CertificateRefused);
+    }
+    anyhow!(error).context("the connection was closed during the TLS handshake")
 }
 
 /// Describes the end of a connection before the answer. With TLS 1.3, a node refuses a client certificate only after
 /// the handshake is complete for the client (RFC 8446).
 pub(crate) fn broken(error: hyper::Error) -> anyhow::Error {
     let cause = error.source().and_then(|cause| cause.downcast_ref::<io::Error>());
-    let text = if cause.is_some_and(is_of_tls) { REFUSED } else { CLOSED };
-    anyhow!(error).context(text)
+    if cause.is_some_and(is_of_tls) {
+        return anyhow!(error).context(CertificateRefused);
+    }
+    anyhow!(error).context(CLOSED)
 }
 
 /// Whether a request has failed because a certificate was not accepted.
 pub(crate) fn is_of_certificate(error: &anyhow::Error) -> bool {
-    error.chain().any(|it| it.to_string() == REFUSED)
+    error.is::<CertificateRefused>()
 }
 
 /// Whether an error comes from TLS, and not from the connection below it.
@@ -335,7 +340,7 @@ mod tests {
     #[test]
     fn a_closed_connection_is_not_reported_as_a_refused_certificate() {
         let alert = rustls::Error::AlertReceived(rustls::AlertDescription::CertificateExpired);
-        assert_eq!(failed_handshake(io::Error::other(alert)).to_string(), REFUSED);
+        assert!(is_of_certificate(&failed_handshake(io::Error::other(alert)).context("node n1")));
         let reset = failed_handshake(io::ErrorKind::ConnectionReset.into());
         assert!(!reset.to_string().contains("certificate"), "{reset}");
         let answer = block_on(async {
