@@ -27,6 +27,7 @@ use tokio::runtime::Runtime;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
+use trilith_cluster::fencing::NEVER_REPORTED;
 use trilith_cluster::vms::api::Problem;
 use trilith_cluster::vms::changes::snapshot::{CLEANING, LONGEST_CLEANING};
 use trilith_config::secrets::Secret;
@@ -69,6 +70,17 @@ pub(crate) struct Api {
 pub(crate) struct Refusal {
     pub(crate) code: StatusCode,
     text: String,
+}
+
+/// A refusal that a command handles, and that its status alone does not identify.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// The temporary snapshot of another copy still exists.
+    TemporarySnapshot,
+    /// The node has never reported a boot, so it cannot be fenced.
+    NeverReported,
+    /// The node runs release 0.3, which takes no merge patch.
+    NoMergePatch,
 }
 
 /// The reply of one node.
@@ -296,7 +308,9 @@ fn after_cleaning<T>(limit: Duration, mut attempt: impl FnMut() -> Result<T>) ->
     let since = Instant::now();
     loop {
         match attempt() {
-            Err(error) if error.to_string() == CLEANING && since.elapsed() < limit => {
+            Err(error)
+                if has_cause(&error, Cause::TemporarySnapshot) && since.elapsed() < limit =>
+            {
                 exit::note("waiting for the temporary snapshot of another copy");
             }
             result => return result,
@@ -370,6 +384,17 @@ impl Refusal {
         }
         Self { code, text }
     }
+
+    /// Parses the text, because a problem of the API has no field for its cause.
+    fn known_cause(&self) -> Option<Cause> {
+        match self.text.as_str() {
+            CLEANING => Some(Cause::TemporarySnapshot),
+            text if text.contains(NEVER_REPORTED) => Some(Cause::NeverReported),
+            // Later releases never parse such a `null`.
+            text if text.contains("invalid type: null") => Some(Cause::NoMergePatch),
+            _ => None,
+        }
+    }
 }
 
 /// Whether the API does not have what a request names.
@@ -390,6 +415,11 @@ pub(crate) fn is_outdated(error: &anyhow::Error) -> bool {
 /// Whether the API has refused a request with this status.
 pub(crate) fn has_code(error: &anyhow::Error, code: StatusCode) -> bool {
     error.downcast_ref::<Refusal>().is_some_and(|refusal| refusal.code == code)
+}
+
+/// Whether the API has refused a request with this cause.
+pub(crate) fn has_cause(error: &anyhow::Error, cause: Cause) -> bool {
+    error.downcast_ref::<Refusal>().is_some_and(|refusal| refusal.known_cause() == Some(cause))
 }
 
 /// Formats a time in seconds since 1970-01-01 UTC.

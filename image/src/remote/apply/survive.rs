@@ -8,7 +8,7 @@ use clap::Args;
 use serde_json::json;
 use trilith_cluster::apply::coordinators::{Coordinators, with_coordinators};
 use trilith_cluster::apply::{Alive, survival};
-use trilith_cluster::fencing::{Availability, NEVER_REPORTED};
+use trilith_cluster::fencing::Availability;
 use trilith_config::secrets::Secret;
 use trilith_endpoints as endpoints;
 use trilith_node::diagnosis::STATUS;
@@ -20,7 +20,7 @@ use super::{Change, until};
 use crate::cluster::{Access, Cluster, ClusterFile, Unlocked, config, nodes};
 use crate::exit::{self, Exit};
 use crate::progress::Progress;
-use crate::remote::api::Api;
+use crate::remote::api::{Api, Cause, has_cause};
 
 /// Continue with a minority of the coordinators, because the others are lost.
 ///
@@ -170,7 +170,7 @@ impl Change<'_> {
 /// Confirms that a node is off. Fails until Ceph blocks it.
 fn fence(api: &mut Api, name: &str) -> Result<()> {
     let state: Availability = match api.call(&endpoints::confirm_off(&name), &()) {
-        Err(error) if error.to_string().contains(NEVER_REPORTED) => return Ok(()),
+        Err(error) if has_cause(&error, Cause::NeverReported) => return Ok(()),
         state => state?,
     };
     let is_blocked =

@@ -6,10 +6,7 @@ use trilith_cluster::vms::api::{VmView, spec_patch};
 use trilith_endpoints as endpoints;
 use trilith_types::vms::Spec;
 
-use crate::remote::api::{Api, Refusal};
-
-/// The reason with which an API of release 0.3 refuses a merge patch. Later ones never parse such a `null`.
-const NO_MERGE: &str = "invalid type: null";
+use crate::remote::api::{Api, Cause, has_cause};
 
 /// Replaces the description of a VM, unless the VM has changed since it was read.
 pub(crate) fn describe(api: &mut Api, vm: &VmView, new: &Spec, is_plan: bool) -> Result<VmView> {
@@ -20,9 +17,7 @@ pub(crate) fn describe(api: &mut Api, vm: &VmView, new: &Spec, is_plan: bool) ->
 /// Sends a merge patch. During a rollout, the node that gets it may need the whole description instead.
 fn send<T>(old: &Spec, new: &Spec, mut request: impl FnMut(&Value) -> Result<T>) -> Result<T> {
     match request(&spec_patch(old, new)) {
-        Err(error) if error.is::<Refusal>() && error.to_string().contains(NO_MERGE) => {
-            request(&json!({"spec": new}))
-        }
+        Err(error) if has_cause(&error, Cause::NoMergePatch) => request(&json!({"spec": new})),
         answer => answer,
     }
 }
@@ -33,6 +28,7 @@ mod tests {
     use trilith_types::patch::merge;
 
     use super::*;
+    use crate::remote::api::Refusal;
 
     #[test]
     fn removed_settings_reach_an_api_that_merges_and_one_that_replaces() {
