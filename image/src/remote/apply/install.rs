@@ -8,8 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail, ensure};
 use trilith_config::cluster_file::Config;
 use trilith_config::secrets::Secret;
-use trilith_lifecycle::install::REFUSED;
-use trilith_lifecycle::install::progress::{FAILED, is_complete};
+use trilith_lifecycle::install::progress::{Kind, is_complete};
 use trilith_node::diagnosis::STATUS;
 use trilith_protocol::discover::{BUNDLE, Found, HOST, leftovers, table};
 use trilith_types::names::NodeId;
@@ -187,7 +186,7 @@ fn install(found: &Found, bundle: &Secret, operator: &Secret, say: &dyn Fn(&str)
         };
         let status: NodeStatus = serde_json::from_slice(&answer)?;
         match status.installation {
-            Some(text) if text.starts_with(REFUSED) => {
+            Some(text) if Kind::of(&text) == Kind::Refusal => {
                 bail!("{text}\n{}", remedy(found.server.takes_corrections))
             }
             Some(text) if text != shown => {
@@ -212,7 +211,7 @@ fn install(found: &Found, bundle: &Secret, operator: &Secret, say: &dyn Fn(&str)
 
 /// Counts a new report if it is that of a failed try, and fails if there are too many.
 fn count(report: &str, failures: &mut u32, takes_corrections: bool) -> Result<()> {
-    *failures += u32::from(report.starts_with(FAILED));
+    *failures += u32::from(Kind::of(report) == Kind::Failure);
     ensure!(
         *failures < TRIES,
         "{report}\nthe server goes on trying: remove the cause, or {}",

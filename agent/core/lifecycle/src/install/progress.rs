@@ -14,6 +14,30 @@ pub const ENTRIES: &str = "creating boot entries";
 /// The last step.
 pub const INSTALLED: &str = "installed; the machine boots from it now";
 
+/// The kind of a report.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    /// The installer refuses the request.
+    Refusal,
+    /// A try has failed, and another one follows.
+    Failure,
+    /// The installation continues, or is complete.
+    Progress,
+}
+
+impl Kind {
+    /// Parses the beginning of a report.
+    pub fn of(report: &str) -> Self {
+        if report.starts_with(REFUSED) {
+            Self::Refusal
+        } else if report.starts_with(FAILED) {
+            Self::Failure
+        } else {
+            Self::Progress
+        }
+    }
+}
+
 /// The last line of a refusal or a failure, which names its request.
 pub fn mark(request: &str) -> String {
     format!("  request {}\n", fingerprint(request))
@@ -21,8 +45,10 @@ pub fn mark(request: &str) -> String {
 
 /// The report without its [`mark`]. `None`: it is the refusal or the failure of an earlier request.
 pub fn current<'a>(report: &'a str, request: &str) -> Option<&'a str> {
-    let is_marked = report.starts_with(REFUSED) || report.starts_with(FAILED);
-    if is_marked { report.strip_suffix(&mark(request)) } else { Some(report) }
+    match Kind::of(report) {
+        Kind::Refusal | Kind::Failure => report.strip_suffix(&mark(request)),
+        Kind::Progress => Some(report),
+    }
 }
 
 /// Whether a report shows that the installation is complete.
