@@ -29,7 +29,6 @@ use trilith_cluster::apply::coordinators::{Coordinators, describe, steps};
 use trilith_cluster::apply::{
     Alive, Configuration, Difference, Stage, refusals, staged_bgp_password, stages,
 };
-use trilith_cluster::rollout::oldest;
 use trilith_config::cluster_file::{Config, Node};
 use trilith_config::secrets::Secret;
 use trilith_protocol::configuration::{KEEP, Keep, Offer};
@@ -228,9 +227,7 @@ impl<'a> Change<'a> {
                 away.iter().map(|(id, why)| format!("node {id}: {why}")).collect();
             bail!("no node answers:\n  {}", all.join("\n  "));
         };
-        oldest::check_nodes(present.iter().filter_map(|(id, node)| {
-            Some((&node.config.node(*id)?.name, node.configuration.format))
-        }))?;
+        nodes::check_releases(&present)?;
         let alive: Alive<'_> = present.iter().map(|(id, node)| (*id, &node.status)).collect();
         let described = describe(&before, after, &alive);
         let differences: BTreeMap<NodeId, Difference> = present

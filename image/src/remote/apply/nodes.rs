@@ -11,6 +11,7 @@ use anyhow::{Context as _, Result};
 use hyper::StatusCode;
 use serde::de::DeserializeOwned;
 use trilith_cluster::apply::Configuration;
+use trilith_cluster::rollout::oldest::{self, TooOld};
 use trilith_config::cluster_file::{Config, Node, load_bundled};
 use trilith_config::operators;
 use trilith_config::secrets::Secret;
@@ -155,6 +156,15 @@ pub(super) fn look(ways: &BTreeMap<NodeId, Way>, operator: &Secret) -> BTreeMap<
     })
 }
 
+/// Refuses the nodes whose release is too old for this tool.
+pub(super) fn check_releases(present: &BTreeMap<NodeId, Box<Present>>) -> Result<(), TooOld> {
+    oldest::check_nodes(
+        present.iter().filter_map(|(id, node)| {
+            Some((&node.config.node(*id)?.name, node.configuration.format))
+        }),
+    )
+}
+
 /// Does something for several nodes at the same time, and returns the results.
 pub(super) fn each<T: Send, R: Send>(
     nodes: impl Iterator<Item = (NodeId, T)>,
@@ -183,9 +193,39 @@ pub(super) fn then<T: Send, R: Send>(
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+    use trilith_config::cluster_file::load;
     use trilith_types::status::{Faults, State};
 
     use super::*;
+
+    const LAB: &str = include_str!("../../../../tests/clusters/valid/lab.yaml");
+
+    /// A node that reports this record format, or none as in release 0.2.
+    fn node(id: u16, format: Option<u16>) -> (NodeId, Box<Present>) {
+        let mut answer = json!({"node": id, "edition": "1", "cluster_file": LAB, "secrets": ""});
+        if let Some(format) = format {
+            answer["format"] = json!(format);
+        }
+        let present = Present {
+            configuration: serde_json::from_value(answer).unwrap(),
+            config: Arc::new(load(LAB).unwrap()),
+            status: NodeStatus::new("1".into()),
+        };
+        (NodeId::try_from(id).unwrap(), Box::new(present))
+    }
+
+    #[test]
+    fn nodes_older_than_release_0_3_are_refused_by_name() {
+        let mut present = BTreeMap::from([node(1, Some(13))]);
+        assert_eq!(check_releases(&present), Ok(()));
+        present.extend([node(2, None), node(4, Some(12))]);
+        let refusal = check_releases(&present).unwrap_err().to_string();
+        assert!(
+            refusal.starts_with("the release on n2, n4 is older than Trilith 0.3"),
+            "{refusal}"
+        );
+    }
 
     #[test]
     fn provisional_faults_are_read_again_but_not_for_ever() {
