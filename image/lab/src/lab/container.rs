@@ -59,9 +59,7 @@ impl<'a> Container<'a> {
 
     /// Steps the clock to this offset, such as `-3600s`, within a second. Only nodes in [`super::Spec::clocks`] follow.
     pub fn set_clock(&self, offset: &str) -> Result<()> {
-        let beside = self.var().join("lab-clock.new");
-        fs::write(&beside, offset)?;
-        Ok(fs::rename(beside, self.var().join(super::boot::OFFSET))?)
+        Ok(trilith_host::fs::replace(self.var().join(super::boot::OFFSET), offset)?)
     }
 
     /// The node's disks for OSDs, as devices of the host.
