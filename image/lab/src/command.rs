@@ -10,7 +10,7 @@ use anyhow::{Context, Result, bail};
 pub fn run(command: &mut Command) -> Result<String> {
     let output = output(command)?;
     if output.status.success() {
-        return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
+        return Ok(String::from_utf8_lossy_owned(output.stdout));
     }
     bail!("{}: {}: {}", line(command), output.status, said(&output))
 }
@@ -23,7 +23,7 @@ pub fn output(command: &mut Command) -> Result<Output> {
 /// Runs the program to its end. Returns whether it succeeded, and everything that it has written.
 pub fn attempt(command: &mut Command) -> Result<(bool, String)> {
     let Output { status, stdout, stderr } = output(command)?;
-    let text = [stdout, stderr].map(|it| String::from_utf8_lossy(&it).into_owned()).concat();
+    let text = [stdout, stderr].map(String::from_utf8_lossy_owned).concat();
     Ok((status.success(), text))
 }
 

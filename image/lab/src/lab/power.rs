@@ -104,11 +104,11 @@ impl Lab {
         }
         let node = self.plan.node(name)?;
         let mut list = self.keeper.enter(&["--mount"]);
-        let known = String::from_utf8_lossy(&output(list.args(["ip", "netns", "list"]))?.stdout)
-            .into_owned();
+        let known =
+            String::from_utf8_lossy_owned(output(list.args(["ip", "netns", "list"]))?.stdout);
         if known.lines().any(|line| line.split(' ').next() == Some(name)) {
             let ports = output(self.outside("ip").args(["-brief", "link"]))?;
-            let ports = String::from_utf8_lossy(&ports.stdout).into_owned();
+            let ports = String::from_utf8_lossy_owned(ports.stdout);
             if node.nics.iter().any(|nic| ports.contains(&format!("{}@", nic.port))) {
                 self.unplug(node)?;
             }
@@ -124,7 +124,7 @@ impl Lab {
             return Ok(String::new());
         }
         let text = fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
-        Ok(String::from_utf8_lossy(&strip_ansi_escapes::strip(text)).into_owned())
+        Ok(String::from_utf8_lossy_owned(strip_ansi_escapes::strip(text)))
     }
 }
 

@@ -2,6 +2,7 @@
 //! terminal.
 
 use std::io::{BufRead as _, IsTerminal as _};
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -60,9 +61,9 @@ impl Page {
         if let Some(drawn) = self.drawn.filter(|_| self.terminal) {
             // If this future is dropped while it waits, `again` repeats the notification, which would otherwise be
             // lost.
-            let again = Again(&self.office);
+            let again = DropGuard::new((), |()| self.office.news.notify_one());
             tokio::time::sleep_until(drawn + INTERVAL).await;
-            std::mem::forget(again);
+            DropGuard::dismiss(again);
         }
     }
 
@@ -89,14 +90,5 @@ impl Page {
         }
         self.seen = ledger.desk.visits().iter().map(|visit| visit.node.is_ok()).collect();
         print(&text)
-    }
-}
-
-/// Repeats the notification of a change when it is dropped.
-struct Again<'a>(&'a Office);
-
-impl Drop for Again<'_> {
-    fn drop(&mut self) {
-        self.0.news.notify_one();
     }
 }

@@ -131,7 +131,7 @@ fn flip_byte(text: &mut String, dice: &mut Dice) {
         let at = dice.below(bytes.len());
         bytes[at] ^= 1 << dice.below(8);
     }
-    *text = String::from_utf8_lossy(&bytes).into_owned();
+    *text = String::from_utf8_lossy_owned(bytes);
 }
 
 fn insert(text: &mut String, dice: &mut Dice) {

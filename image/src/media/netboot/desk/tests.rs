@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use trilith_lifecycle::netboot::proof;
 use trilith_types::names::MacAddr;
 
@@ -32,7 +34,7 @@ fn an_approval_is_valid_for_one_key_only() {
     assert_eq!(ask(&mut desk, "a", &[1]), Verdict::Wait);
     assert_eq!(ask(&mut desk, "b", &[1]), Verdict::Wait);
     assert!(desk.decide(1, true).contains("approved: bundle of node 1 (hv1)"));
-    assert!(matches!(ask(&mut desk, "a", &[1]), Verdict::Give(_)));
+    assert_matches!(ask(&mut desk, "a", &[1]), Verdict::Give(_));
     assert_eq!(ask(&mut desk, "b", &[1]), Verdict::Wait);
     desk.decide(2, false);
     no(&ask(&mut desk, "b", &[1]), "the operator refused the request");
@@ -49,7 +51,7 @@ fn a_server_that_matches_no_node_or_two_gets_no_bundle() {
     no(&ask(&mut desk, "c", &[3]), "not in the list of --nodes");
     assert!(desk.decide(1, true).contains("cannot be approved"));
     no(&ask(&mut desk, "a", &[9]), "no `match` in the cluster file");
-    assert!(matches!(ask(&mut desk, "d", &[2]), Verdict::Give(_)));
+    assert_matches!(ask(&mut desk, "d", &[2]), Verdict::Give(_));
 }
 
 #[test]
@@ -69,7 +71,7 @@ fn a_late_nic_can_make_a_server_match_a_node_once() {
 fn a_node_gets_its_bundle_once_unless_again_is_set() {
     for again in [false, true] {
         let mut desk = desk(Rule::Auto, again);
-        assert!(matches!(ask(&mut desk, "a", &[1]), Verdict::Give(_)));
+        assert_matches!(ask(&mut desk, "a", &[1]), Verdict::Give(_));
         let report = |key: &str, bundle| Report { key: key.into(), proof: proof(bundle) };
         assert!(desk.report(&report("a", "a bundle")).is_err(), "it was not given yet");
         desk.gave("a", proof("a bundle"));
@@ -82,7 +84,7 @@ fn a_node_gets_its_bundle_once_unless_again_is_set() {
         let stage = &desk.visits().last().unwrap().stage;
         assert_eq!(*stage, if again { Stage::Approved } else { Stage::Late });
         if again {
-            assert!(matches!(later, Verdict::Give(_)));
+            assert_matches!(later, Verdict::Give(_));
         } else {
             no(&later, "already has its bundle");
         }
