@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use trilith_node::render::api::settings::Settings;
+use trilith_types::architecture::Architecture;
 use trilith_types::names::{NodeId, NodeName, TaskId};
 
 use super::Vm;
@@ -117,8 +118,13 @@ impl<'a> Cluster<'a> {
         let images = records.images.iter().map(|(name, image)| (name.clone(), image.value.clone()));
         let (images, nodes) = (images.collect(), self.names.values().cloned().collect());
         let vms = records.vms.values().map(|vm| &vm.value.name).collect();
-        let faults =
-            check(Known { images: &images, nodes: &nodes, vms: &vms, networks: &records.networks });
+        let faults = check(Known {
+            images: &images,
+            nodes: &nodes,
+            vms: &vms,
+            networks: &records.networks,
+            architecture: Architecture::NATIVE,
+        });
         if faults.is_empty() { Ok(()) } else { Err(Refusal::Faults(faults)) }
     }
 

@@ -17,7 +17,7 @@ use crate::vms::seed::network::Cards;
 use crate::vms::snapshots::schedule;
 use crate::vms::{Image, stops};
 
-pub use hardware::{NO_ARM, is_zone_name};
+pub use hardware::is_zone_name;
 
 mod hardware; // buses, models of cards, the board
 
@@ -45,6 +45,8 @@ pub struct Known<'a> {
     pub vms: &'a BTreeSet<&'a VmName>,
     /// The networks.
     pub networks: &'a Records,
+    /// The architecture of the nodes.
+    pub architecture: Architecture,
 }
 
 /// The wrong values in a request for new VMs. `origin`: the description of the VM that they are clones of.
@@ -240,7 +242,7 @@ fn spec(spec: &Spec, present: usize, known: Known<'_>) -> Vec<Fault> {
     let mut faults = settings(spec, known);
     faults.extend(snapshots(spec));
     faults.extend(gateways::faults(spec));
-    faults.extend(hardware::faults(spec, Architecture::NATIVE));
+    faults.extend(hardware::faults(spec, known.architecture));
     faults.extend(stops::fault("/spec/shutdown_timeout", spec.shutdown_timeout));
     let mut wrong = |pointer: String, reason: String| faults.push(Fault::new(pointer, reason));
     if spec.cpus == 0 {

@@ -1,6 +1,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
+use trilith_types::architecture::Architecture;
 use trilith_types::names::ImageName;
 use trilith_types::networks::Records;
 use trilith_types::networks::catalog::Report;
@@ -222,6 +223,7 @@ fn faults(change: impl FnOnce(&mut CreateVms)) -> Vec<Fault> {
             nodes: &nodes,
             vms: &BTreeSet::new(),
             networks: &Records::default(),
+            architecture: Architecture::NATIVE,
         },
     )
 }
@@ -262,6 +264,7 @@ fn a_new_description_keeps_the_present_disks() {
                 nodes: &nodes,
                 vms: &BTreeSet::new(),
                 networks: &Records::default(),
+                architecture: Architecture::NATIVE,
             },
         );
         faults.into_iter().map(|fault| fault.pointer).collect::<Vec<_>>()

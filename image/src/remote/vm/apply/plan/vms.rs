@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use trilith_cluster::networks::ports::PortChanges as _;
-use trilith_cluster::vms::api::check::{self, Known, NO_ARM};
+use trilith_cluster::vms::api::check::{self, Known};
 use trilith_cluster::vms::api::{CreateVms, Fault, SeedRequest, ViewState, VmView};
 use trilith_cluster::vms::file::{OWNER, SEED};
 use trilith_cluster::vms::seed::change::ChangeSeed;
 use trilith_cluster::vms::volume::VolumeState;
+use trilith_types::architecture::Architecture;
 use trilith_types::names::{ImageName, LabelKey, LabelValue, VmName, VolumeName};
 use trilith_types::vms::{Power, Spec};
 
@@ -110,9 +111,9 @@ impl Planner<'_> {
     /// Runs a check of the API against the state after the steps so far.
     fn check(&mut self, at: &str, rule: impl FnOnce(Known<'_>) -> Vec<Fault>) {
         let (images, nodes, networks) = (&self.images, &self.state.nodes, &self.records);
-        let faults = rule(Known { images, nodes, vms: &self.names, networks });
-        // The nodes may have another architecture than this computer.
-        for fault in faults.into_iter().filter(|it| it.reason != NO_ARM) {
+        // The nodes may have another architecture than this computer, and amd64 permits all hardware.
+        let architecture = Architecture::Amd64;
+        for fault in rule(Known { images, nodes, vms: &self.names, networks, architecture }) {
             let key = fault.pointer.trim_start_matches("/spec").trim_start_matches("/seed");
             self.plan.faults.push(Fault { pointer: format!("{at}{key}"), ..fault });
         }

@@ -18,7 +18,7 @@ const SCSI_NUMBERS: usize = 255;
 /// Each e1000e takes a range of I/O ports, of which a board has few.
 const MOST_E1000E: usize = 10;
 /// The reason for hardware that only amd64 has.
-pub const NO_ARM: &str = "VMs on arm64 cannot have this: leave it out";
+const NO_ARM: &str = "VMs on arm64 cannot have this: leave it out";
 
 /// The wrong values in the hardware of a VM.
 pub(super) fn faults(spec: &Spec, architecture: Architecture) -> Vec<Fault> {
