@@ -60,9 +60,7 @@ impl ProgressReporter {
             return Ok(());
         }
         let text = serde_yaml::to_string(&state)?;
-        let beside = format!("{STATE}.new");
-        let put = fs::write(&beside, text).and_then(|()| fs::rename(&beside, STATE));
-        put.with_context(|| format!("cannot write {STATE}"))?;
+        trilith_host::fs::replace(STATE, text).with_context(|| format!("cannot write {STATE}"))?;
         self.state = state;
         Ok(())
     }

@@ -2,7 +2,7 @@
 //! new content.
 
 use std::fs::{self, File};
-use std::io::{ErrorKind, Write as _};
+use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
@@ -129,11 +129,7 @@ pub(crate) fn put(path: &Path, text: &str) -> Result<()> {
     let failed = || format!("cannot write {}", path.display());
     let folder = path.parent().with_context(failed)?;
     fs::create_dir_all(folder).with_context(failed)?;
-    let beside = path.with_extension("new");
-    let mut file = File::create(&beside).with_context(failed)?;
-    file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).with_context(failed)?;
-    fs::rename(&beside, path).with_context(failed)?;
-    settle(folder)
+    trilith_host::fs::replace_durably(path, text).with_context(failed)
 }
 
 fn settle(folder: &Path) -> Result<()> {

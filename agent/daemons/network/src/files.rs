@@ -13,7 +13,5 @@ pub(crate) fn load<T: DeserializeOwned>(path: impl AsRef<Path>) -> io::Result<T>
 
 /// Replaces a file, which must be in memory.
 pub(crate) fn store(path: &str, value: &impl Serialize) -> io::Result<()> {
-    let beside = format!("{path}.new");
-    fs::write(&beside, serde_json::to_vec(value)?)?;
-    fs::rename(beside, path)
+    trilith_host::fs::replace(path, serde_json::to_vec(value)?)
 }

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{ErrorKind, Write as _};
-use std::path::{Path, PathBuf};
+use std::io::ErrorKind;
+use std::path::Path;
 
 use anyhow::{Context as _, Result};
 use serde::{Deserialize, Serialize};
@@ -100,12 +100,8 @@ impl Memory {
 
 /// Writes a file atomically and durably.
 pub(crate) fn write(path: &Path, content: &[u8]) -> Result<()> {
-    let failed = || format!("cannot write {}", path.display());
-    let beside: PathBuf = path.with_extension("new");
-    let mut file = File::create(&beside).with_context(failed)?;
-    file.write_all(content).and_then(|()| file.sync_all()).with_context(failed)?;
-    fs::rename(&beside, path).with_context(failed)?;
-    settle(path.parent().with_context(failed)?)
+    trilith_host::fs::replace_durably(path, content)
+        .with_context(|| format!("cannot write {}", path.display()))
 }
 
 /// Removes a file, if it exists.

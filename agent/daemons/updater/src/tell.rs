@@ -37,9 +37,7 @@ impl ProgressReporter {
         });
         let text = serde_yaml::to_string(&state)?;
         *said = (state, lines);
-        let beside = format!("{STATE}.new");
-        let put = fs::write(&beside, text).and_then(|()| fs::rename(&beside, STATE));
-        put.with_context(|| format!("cannot write {STATE}"))
+        trilith_host::fs::replace(STATE, text).with_context(|| format!("cannot write {STATE}"))
     }
 
     /// Reports the current activity.

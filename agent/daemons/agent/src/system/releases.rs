@@ -1,7 +1,7 @@
 //! The files of releases that an operator has sent to this node, each under its digest.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, ErrorKind, Read as _, Write as _};
+use std::io::{self, ErrorKind, Read as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -172,14 +172,7 @@ impl Store {
     /// Replaces a file by JSON, durably.
     fn write(&self, name: &str, value: &impl Serialize) -> Result<(), StoreError> {
         let path = self.folder.join(name);
-        let write = || {
-            let new = path.with_extension("new");
-            let mut file = File::create(&new)?;
-            file.write_all(&serde_json::to_vec(value)?)?;
-            file.sync_all()?;
-            fs::rename(new, &path)?;
-            File::open(&self.folder)?.sync_all()
-        };
+        let write = || trilith_host::fs::replace_durably(&path, serde_json::to_vec(value)?);
         write().map_err(at(&path))
     }
 }
