@@ -5,12 +5,11 @@ use std::os::unix::fs::PermissionsExt as _;
 
 use anyhow::{Context as _, Result};
 use axum::{Extension, Router};
-use hyper::server::conn::http1;
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
 use tokio::net::{TcpStream, UnixListener};
 use tokio::time::timeout;
-use trilith_http::listen::{HANDSHAKE, IDLE, bind};
+use trilith_http::listen::{HANDSHAKE, bind, http_server};
 use trilith_node::ports::MONITOR;
 use trilith_node::render::monitor::SOCKET;
 
@@ -48,10 +47,5 @@ async fn answer(
         .find(|(_, node)| trilith_tls::is_of(stream.get_ref().1, &node.host))?;
     let routes = if node.coordinator { for_coordinators } else { for_nodes };
     let service = TowerToHyperService::new(routes.layer(Extension(*id)));
-    http1::Builder::new()
-        .timer(TokioTimer::new())
-        .header_read_timeout(IDLE)
-        .serve_connection(TokioIo::new(stream), service)
-        .await
-        .ok()
+    http_server().serve_connection(TokioIo::new(stream), service).await.ok()
 }

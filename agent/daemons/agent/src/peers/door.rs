@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use axum::{Extension, Router};
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
 use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
@@ -20,7 +20,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tracing::{info, warn};
 use trilith_config::operators::Operator;
-use trilith_http::listen::{AGAIN, BUSY_HANDSHAKE, HANDSHAKES, Handshakes, IDLE, bind};
+use trilith_http::listen::{AGAIN, BUSY_HANDSHAKE, HANDSHAKES, Handshakes, bind, http_server};
 use trilith_types::names::NodeId;
 
 use super::tls;
@@ -169,9 +169,7 @@ struct Admitted {
 
 /// Answers the requests of one connection until it ends.
 async fn serve(stream: TlsStream<TcpStream>, routes: Router, keep_alive: bool) {
-    let talk = hyper::server::conn::http1::Builder::new()
-        .timer(TokioTimer::new())
-        .header_read_timeout(IDLE)
+    let talk = http_server()
         .keep_alive(keep_alive)
         .serve_connection(TokioIo::new(stream), TowerToHyperService::new(routes));
     // A broken connection is no error of this node; the client notices it.
