@@ -10,7 +10,6 @@
 //!
 //! The node's secrets are removed from every text.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -124,7 +123,7 @@ async fn give_news(State(sources): State<Sources>) -> Response {
             let now = status.borrow_and_update().without_counts();
             if shown.as_ref() != Some(&now) {
                 let line = serde_json::to_string(&now).ok()? + "\n";
-                return Some((Ok::<_, Infallible>(Bytes::from(line)), (status, Some(now))));
+                return Some((Ok::<_, !>(Bytes::from(line)), (status, Some(now))));
             }
             status.changed().await.ok()?;
             // Collects the changes that follow shortly.
@@ -226,7 +225,7 @@ fn streamed(talking: Talking, change: impl Fn(&str) -> Option<String> + Send + '
             let line = talking.line().await?;
             if let Some(mut line) = change(&line) {
                 line.push('\n');
-                return Some((Ok::<_, Infallible>(Bytes::from(line)), (talking, change)));
+                return Some((Ok::<_, !>(Bytes::from(line)), (talking, change)));
             }
         }
     });

@@ -4,7 +4,6 @@
 //! the host again and relies on no remembered state. Converged means that a new observation gave an empty plan. Errors
 //! become status; the loop ends only with the agent.
 
-use std::convert::Infallible;
 use std::error::Error;
 use std::time::Duration;
 
@@ -106,7 +105,7 @@ async fn mark_outdated<D: PartialEq>(
     mut latest: watch::Receiver<Option<D>>,
     desired: &D,
     mut report: SubjectReport,
-) -> Infallible {
+) -> ! {
     while latest.changed().await.is_ok() {
         if latest.borrow().as_ref() != Some(desired) {
             report.set(State::Running);

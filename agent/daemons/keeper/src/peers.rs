@@ -2,7 +2,6 @@
 //! sends its [`Peer`] and then requests.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
@@ -100,7 +99,7 @@ impl<T: Transport> Peers<T> {
         voter: NodeId,
         address: SocketAddr,
         has_answered: &mut bool,
-    ) -> io::Result<Infallible> {
+    ) -> io::Result<!> {
         let socket = first(|| connect::<T>(address)).await?;
         let name = self.names.get(&voter).cloned().unwrap_or_default();
         let handshake = self.transport.client_handshake(socket, name, UNACKNOWLEDGED);
@@ -153,7 +152,7 @@ impl<T: Transport> Peers<T> {
         peer: Peer,
         over_storage: bool,
         mut stream: impl AsyncBufRead + AsyncWrite + Unpin,
-    ) -> io::Result<Infallible> {
+    ) -> io::Result<!> {
         loop {
             let request = timeout(IDLE, wire::read(&mut stream, LONGEST)).await??;
             let answer = self.node.borrow_mut().answer(&peer, request, over_storage);

@@ -1,7 +1,6 @@
 //! Binds the encrypted OSDs of earlier releases, and those from other nodes, to the key of this node while they run.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::fs;
 use std::path::Path;
 use std::thread::sleep;
@@ -20,7 +19,7 @@ const PERIOD: Duration = Duration::from_secs(30);
 
 /// Runs until the unit stops.
 #[expect(clippy::disallowed_methods, reason = "nothing reports these states")]
-pub(crate) fn run() -> Result<Infallible> {
+pub(crate) fn run() -> Result<!> {
     // A bundle on trial may be taken back with its key, which stops this unit.
     sleep(Duration::from_secs(2 * TRIAL));
     let mut done = BTreeSet::new();

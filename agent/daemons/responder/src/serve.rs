@@ -13,7 +13,6 @@ mod user_data; // fetches the user data of a VM
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::io;
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
@@ -75,7 +74,7 @@ pub(crate) fn run(
     })
 }
 
-async fn follow(path: &Path, socket: PathBuf, tasks: &mut Tasks) -> io::Result<Infallible> {
+async fn follow(path: &Path, socket: PathBuf, tasks: &mut Tasks) -> io::Result<!> {
     let file = file::File::new(path)?;
     let shared = Rc::new(Shared { user_data: user_data::Source::new(socket), ..Shared::default() });
     loop {

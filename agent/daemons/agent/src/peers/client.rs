@@ -92,11 +92,7 @@ impl Follower {
     }
 
     /// Repeats the request over one connection until it fails.
-    async fn session(
-        &self,
-        board: &PeerViews,
-        answered: &mut bool,
-    ) -> Result<std::convert::Infallible, FollowError> {
+    async fn session(&self, board: &PeerViews, answered: &mut bool) -> Result<!, FollowError> {
         let mut sender = http::connect(&self.dialer, self.peer.id, PORT).await?;
         let mut seen: Option<HeaderValue> = None;
         loop {

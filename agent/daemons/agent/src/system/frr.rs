@@ -112,7 +112,7 @@ impl Host<Frr> for Router {
         Ok(self.look().await)
     }
 
-    async fn apply(&mut self, step: &std::convert::Infallible) -> Result<(), HostError> {
+    async fn apply(&mut self, step: &!) -> Result<(), HostError> {
         match *step {}
     }
 

@@ -207,7 +207,7 @@ impl<'a, W: Write + Send> Sender<'a, W> {
 }
 
 /// Gives each response to the thread that waits for it.
-fn distribute(input: &mut impl Read, waiting: &Waiting) -> Result<std::convert::Infallible> {
+fn distribute(input: &mut impl Read, waiting: &Waiting) -> Result<!> {
     loop {
         let message = Message::read(input)?;
         if let Response::Failed(reason) = &message.header {

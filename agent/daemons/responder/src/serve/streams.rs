@@ -1,6 +1,5 @@
 //! TCP connections from VMs, for DNS and metadata.
 
-use std::convert::Infallible;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -52,7 +51,7 @@ pub(super) async fn metadata(vrf: Vrf, stream: TcpStream, from: IpAddr) {
     let Ok(socket) = SockRef::from(&stream).try_clone() else { return };
     let (vrf, socket) = (&vrf, &socket);
     let service = service_fn(move |request: Request<Incoming>| async move {
-        Ok::<_, Infallible>(response(content(vrf, socket, from, &request).await))
+        Ok::<_, !>(response(content(vrf, socket, from, &request).await))
     });
     let mut builder = http1::Builder::new();
     builder.keep_alive(false).half_close(true).max_buf_size(LARGEST_HEAD);

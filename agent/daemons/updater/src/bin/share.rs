@@ -7,7 +7,6 @@
 //! `GET /v1/releases` lists the releases ([`trilith_lifecycle::update::peers::Shared`]). `GET /v1/releases/ROOT
 //! HASH/root` and `…/tree` return a range of them.
 
-use std::convert::Infallible;
 use std::fs::File;
 use std::io;
 use std::os::fd::AsFd as _;
@@ -95,7 +94,7 @@ async fn serve(listener: std::os::unix::net::UnixListener) -> Result<()> {
 async fn guest(stream: UnixStream, permits: Arc<Semaphore>) {
     let service = service_fn(|request| {
         let permits = Arc::clone(&permits);
-        async move { Ok::<_, Infallible>(answer(&request, permits).await) }
+        async move { Ok::<_, !>(answer(&request, permits).await) }
     });
     let talk = hyper::server::conn::http1::Builder::new()
         .keep_alive(false)
