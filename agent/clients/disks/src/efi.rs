@@ -202,9 +202,8 @@ fn entry(name: &str) -> Option<u16> {
 
 /// Decodes UTF-16 (little endian), up to a zero or the end.
 fn text(bytes: &[u8]) -> Option<String> {
-    let units = bytes.as_chunks().0.iter().map(|pair| u16::from_le_bytes(*pair));
-    let units: Vec<u16> = units.take_while(|unit| *unit != 0).collect();
-    String::from_utf16(&units).ok().filter(|text| !text.is_empty())
+    let units = bytes.as_chunks::<2>().0.split(|unit| *unit == [0, 0]).next()?;
+    String::from_utf16le(units.as_flattened()).ok().filter(|text| !text.is_empty())
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ pub fn output(program: &str, arguments: &[&str]) -> Result<String> {
     let mut command = Command::new(program);
     let command = command.args(arguments).stdin(Stdio::null()).stderr(Stdio::inherit());
     let output = command.output().with_context(|| format!("cannot start {program}"))?;
-    printed(program, arguments, &output)
+    printed(program, arguments, output)
 }
 
 /// The same as [`output`], with this text as input. Unlike arguments, the input cannot be read by other processes.
@@ -33,7 +33,7 @@ pub fn tell(program: &str, arguments: &[&str], input: &str) -> Result<String> {
         Some(Err(error)) if error.kind() != ErrorKind::BrokenPipe => return Err(error.into()),
         _ => {}
     }
-    printed(program, arguments, &child.wait_with_output().with_context(failed)?)
+    printed(program, arguments, child.wait_with_output().with_context(failed)?)
 }
 
 /// Runs a program that may fail: a failure gives `None`. Its standard error is dropped.
@@ -46,17 +46,17 @@ pub fn answer(program: &str, arguments: &[&str]) -> Result<Option<String>> {
     let command = command.args(arguments).stdin(Stdio::null()).stderr(Stdio::null());
     let output = command.output().with_context(|| format!("cannot start {program}"))?;
     match output.status.code() {
-        Some(0) => printed(program, arguments, &output).map(Some),
+        Some(0) => printed(program, arguments, output).map(Some),
         Some(_) => Ok(None),
         None => bail!("{program} {}: {}", arguments.join(" "), output.status),
     }
 }
 
-fn printed(program: &str, arguments: &[&str], output: &Output) -> Result<String> {
+fn printed(program: &str, arguments: &[&str], output: Output) -> Result<String> {
     if !output.status.success() {
         bail!("{program} {}: {}", arguments.join(" "), output.status);
     }
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    Ok(String::from_utf8_lossy_owned(output.stdout))
 }
 
 /// Runs a program. Its output goes to that of this process.

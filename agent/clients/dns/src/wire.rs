@@ -149,7 +149,7 @@ impl Answer {
                 }
                 RData::PTR(target) => Data::Pointer(name_text(&target.0)),
                 RData::TXT(text) => {
-                    Data::Text(String::from_utf8_lossy(&text.txt_data.concat()).into_owned())
+                    Data::Text(String::from_utf8_lossy_owned(text.txt_data.concat()))
                 }
                 _ => return Some(()),
             },

@@ -116,7 +116,7 @@ async fn stream(
         rest.extend_from_slice(frame.data_ref().map_or_default(AsRef::as_ref));
         while let Some(end) = rest.iter().position(|byte| *byte == b'\n') {
             let line: Vec<u8> = rest.drain(..=end).collect();
-            let Some(news) = read(String::from_utf8_lossy(&line).into_owned()) else { continue };
+            let Some(news) = read(String::from_utf8_lossy_owned(line)) else { continue };
             if to.send(news).await.is_err() {
                 return Ok(());
             }

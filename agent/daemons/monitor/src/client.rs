@@ -165,7 +165,7 @@ pub(crate) async fn text(request: RequestBuilder) -> Result<String> {
         body.extend_from_slice(&part);
         ensure!(body.len() <= LONGEST, TooLong);
     }
-    let text = String::from_utf8_lossy(&body).into_owned();
+    let text = String::from_utf8_lossy_owned(body);
     if !answer.status().is_success() {
         bail!(Refused(answer.status(), text));
     }

@@ -35,5 +35,5 @@ pub(crate) async fn output(command: &mut Command) -> Result<String> {
         "{name} has failed: {}",
         String::from_utf8_lossy(&output.stderr).trim()
     );
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    Ok(String::from_utf8_lossy_owned(output.stdout))
 }

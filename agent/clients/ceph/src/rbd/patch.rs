@@ -157,7 +157,7 @@ impl<R: BufRead, F: FnMut(Edit<'_>) -> io::Result<()>> Export<R, F> {
         let length = Some(u32::from_le_bytes(self.bytes()?)).filter(|it| *it <= LONGEST_NAME);
         let mut name = vec![0; length.ok_or_else(|| wrong("is damaged"))? as usize];
         self.input.read_exact(&mut name)?;
-        Ok(String::from_utf8_lossy(&name).into_owned())
+        Ok(String::from_utf8_lossy_owned(name))
     }
 
     fn number(&mut self) -> io::Result<u64> {

@@ -142,7 +142,7 @@ async fn finish(
     };
     let status = status.map_err(start)?;
     if status.success() {
-        return Ok(String::from_utf8_lossy(&out).into_owned());
+        return Ok(String::from_utf8_lossy_owned(out));
     }
     Err(ExecError::Failed { program: program.into(), status, said: said() })
 }

@@ -114,7 +114,7 @@ fn worst_module(controller: &Path, file: &str) -> String {
 
 /// Reads an output of ipmitool. The names of sensors need not be UTF-8.
 fn output(path: &Path) -> Option<String> {
-    Some(String::from_utf8_lossy(&std::fs::read(path).ok()?).into_owned())
+    Some(String::from_utf8_lossy_owned(std::fs::read(path).ok()?))
 }
 
 /// The sensors of the BMC; none on a server without one.

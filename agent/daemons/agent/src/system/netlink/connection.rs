@@ -122,7 +122,7 @@ fn kernel_words(payload: &[u8]) -> Option<String> {
         let attribute = DefaultNla::parse(&attribute).ok()?;
         let mut text = vec![0; attribute.value_len()];
         attribute.emit_value(&mut text);
-        (attribute.kind() == MESSAGE).then(|| String::from_utf8_lossy(&text).into_owned())
+        (attribute.kind() == MESSAGE).then(|| String::from_utf8_lossy_owned(text))
     });
     let text = words.into_iter().next()?;
     Some(text.trim_end_matches(['\0', '.']).to_owned())
