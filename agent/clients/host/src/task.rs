@@ -1,5 +1,6 @@
 //! Tasks that belong to the process of their creator. In the simulator, they stop and end with that process.
 
+use std::mem::DropGuard;
 use std::ops::{Deref, DerefMut};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -26,18 +27,12 @@ fn inherit<F: Future>(future: F) -> Within<F> {
     Within { process: current(), future: Some(Box::pin(future)) }
 }
 
-/// Returns to the outer process when it is dropped, so also after a panic.
-struct Outer(Option<Arc<dyn Simulated>>);
-
-impl Drop for Outer {
-    fn drop(&mut self) {
-        // The inner process may own tasks, so it is dropped only after the variable is free again.
-        drop(CURRENT.replace(self.0.take()));
-    }
-}
-
 fn enter<T>(process: Option<Arc<dyn Simulated>>, work: impl FnOnce() -> T) -> T {
-    let _outer = Outer(CURRENT.replace(process));
+    // The guard returns to the outer process, also after a panic.
+    let _outer = DropGuard::new(CURRENT.replace(process), |outer| {
+        // The inner process may own tasks, so it is dropped only after the variable is free again.
+        drop(CURRENT.replace(outer));
+    });
     work()
 }
 
