@@ -1,5 +1,7 @@
 //! `knot.txt` has a transfer and an update that Knot 3.4.6 has accepted, each followed by its answer.
 
+use std::assert_matches;
+
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use trilith_config::cluster_file::dns::TsigAlgorithm;
@@ -70,16 +72,16 @@ fn changed_cut_old_and_unrelated_answers_are_refused() {
         assert!(transfer().read(&bad, NOW).is_err(), "{at}");
         assert!(transfer().read(&good[..at], NOW).is_err(), "{at}");
     }
-    assert!(matches!(transfer().read(&good, NOW + 301), Err(DnsError::Time)));
-    assert!(matches!(transfer().read(&recorded(3), NOW), Err(DnsError::Unverified)));
+    assert_matches!(transfer().read(&good, NOW + 301), Err(DnsError::Time));
+    assert_matches!(transfer().read(&recorded(3), NOW), Err(DnsError::Unverified));
     let endless = [7, 0x8000, 1, 0, 0, 0, 0xc00c, 1, 1].map(u16::to_be_bytes).concat();
-    assert!(matches!(transfer().read(&endless, NOW), Err(DnsError::Malformed)));
+    assert_matches!(transfer().read(&endless, NOW), Err(DnsError::Malformed));
 }
 
 #[test]
 fn the_first_and_the_last_message_must_be_signed() {
     let bare = Answer::parse(&recorded(1)).unwrap().signature.unwrap().message;
-    assert!(matches!(transfer().read(&bare, NOW), Err(DnsError::Unverified)));
+    assert_matches!(transfer().read(&bare, NOW), Err(DnsError::Unverified));
     let mut signer = transfer();
     signer.read(&recorded(1), NOW).unwrap();
     signer.read(&bare, NOW).unwrap();

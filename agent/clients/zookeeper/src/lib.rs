@@ -365,6 +365,8 @@ fn tls(folder: &Path, own: &str) -> Result<TlsOptions, StoreError> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -386,7 +388,7 @@ mod tests {
         assert!(changed(&create, Error::NodeExists));
         assert!(changed(&check, Error::BadVersion));
         assert!(changed(&check, Error::NoNode));
-        assert!(matches!(refusal(Some(&create), Error::NoNode), StoreError::Folder(_)));
-        assert!(matches!(refusal(Some(&create), Error::NoAuth), StoreError::Client(_)));
+        assert_matches!(refusal(Some(&create), Error::NoNode), StoreError::Folder(_));
+        assert_matches!(refusal(Some(&create), Error::NoAuth), StoreError::Client(_));
     }
 }

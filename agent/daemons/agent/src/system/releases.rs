@@ -208,6 +208,8 @@ fn sha256(path: &Path) -> io::Result<String> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use trilith_lifecycle::update::source;
 
     use super::*;
@@ -238,7 +240,7 @@ mod tests {
         assert_eq!(store.offer(&new).unwrap(), [(name.clone(), 0)].into());
         store.receive(&name, 0, b"ne").unwrap();
         let store = Store::new(&store.folder);
-        assert!(matches!(store.receive(&name, 2, b"wer"), Err(StoreError::Unexpected)));
+        assert_matches!(store.receive(&name, 2, b"wer"), Err(StoreError::Unexpected));
         assert_eq!(store.offer(&new).unwrap(), [(name.clone(), 2)].into());
         store.receive(&name, 2, b"wer").unwrap();
         assert_eq!(served(&store).unwrap(), "old");
@@ -260,9 +262,9 @@ mod tests {
             [(&digest("other"), 0, "other"), (&name, 1, "i"), (&name, 0, "right!")]
         {
             let refused = store.receive(name, offset, piece.as_bytes());
-            assert!(matches!(refused, Err(StoreError::Unexpected)), "{piece}");
+            assert_matches!(refused, Err(StoreError::Unexpected), "{piece}");
         }
-        assert!(matches!(store.receive(&name, 0, b"wrong"), Err(StoreError::Damaged(_))));
+        assert_matches!(store.receive(&name, 0, b"wrong"), Err(StoreError::Damaged(_)));
         assert_eq!(store.offer(&listing(1, "right")).unwrap(), [(name, 0)].into());
     }
 }

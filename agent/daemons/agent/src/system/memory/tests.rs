@@ -1,5 +1,7 @@
 //! Tests storing a bundle, with a fake systemd-creds that adds a header before the text.
 
+use std::assert_matches;
+
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::{Value, json};
@@ -70,7 +72,7 @@ async fn a_bundle_that_is_bound_to_the_firmware_is_detected_and_replaced() {
     std::fs::write(memory.bundle_path(), encrypted(1 << 7, "node: 1\n")).unwrap();
     assert_eq!(memory.kept(), Kept::Bound);
     let error = memory.bundle().await.unwrap_err();
-    assert!(matches!(error, MemoryError::Bound(_)), "{error}");
+    assert_matches!(error, MemoryError::Bound(_));
     memory.keep("node: 1\n").await.unwrap();
     assert_eq!(memory.kept(), Kept::Lasting);
 }
@@ -81,7 +83,7 @@ async fn the_old_bundle_stays_if_the_new_one_cannot_be_decrypted() {
     let before = encrypted(1 << 7, "node: 1\n");
     std::fs::write(memory.bundle_path(), &before).unwrap();
     let error = memory.keep("node: 1\n").await.unwrap_err();
-    assert!(matches!(error, MemoryError::Spoiled), "{error}");
+    assert_matches!(error, MemoryError::Spoiled);
     assert_eq!(std::fs::read_to_string(memory.bundle_path()).unwrap(), before);
 }
 

@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::os::unix::fs::PermissionsExt as _;
 
 use trilith_node::ceph::pools::{Desired, answer, questions};
@@ -67,7 +68,7 @@ async fn osds_with_10000_placement_groups_may_stop() {
         "num_not_ok_pgs": 0, "ok_become_degraded": groups}});
     let (_folder, program) = program(&reply.to_string());
     let replies = ask_by(&program, "trilith", &[json!({"prefix": "osd ok-to-stop"})]).await;
-    assert!(matches!(replies.unwrap()[..], [Reply::Answer(_)]));
+    assert_matches!(replies.unwrap()[..], [Reply::Answer(_)]);
 }
 
 #[tokio::test]
