@@ -174,13 +174,13 @@ fn install_all(compiled: &Path, programs: &[(&str, &str)], tree: &Path) -> Resul
 }
 
 /// The host's Rust installation: the folder of the toolchain and cargo's home folder.
-struct Cargo {
-    toolchain: PathBuf,
+pub(crate) struct Cargo {
+    pub(crate) toolchain: PathBuf,
     home: PathBuf,
 }
 
 impl Cargo {
-    fn of_the_host() -> Result<Self> {
+    pub(crate) fn of_the_host() -> Result<Self> {
         let sysroot = exec::output(Command::new("rustc").args(["--print", "sysroot"]))
             .context("a Rust toolchain is needed: install one with rustup")?;
         let toolchain = PathBuf::from(sysroot.trim());
@@ -219,11 +219,10 @@ impl Cargo {
         command.env("CARGO_TERM_COLOR", "never");
         // As in `.cargo/config.toml`, which is not among the sources that `trilith` carries.
         command.env("AWS_LC_SYS_NO_JITTER_ENTROPY", "1");
+        let programs = self.toolchain.join("bin");
+        command.env("PATH", format!("{}:/usr/bin:/usr/sbin", programs.display()));
         if place.is_cross() {
             cross::extend_cargo(&mut command);
-        } else {
-            let programs = self.toolchain.join("bin");
-            command.env("PATH", format!("{}:/usr/bin:/usr/sbin", programs.display()));
         }
         command
     }

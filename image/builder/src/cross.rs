@@ -4,13 +4,14 @@
 //! to QEMU.
 
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
 
+use super::agent::Cargo;
 use super::debian::Debian;
 use super::place::Place;
-use super::sources::RELEASE;
 
 /// Rust's name of the target.
 pub(crate) const TARGET: &str = "aarch64-unknown-linux-gnu";
@@ -46,19 +47,22 @@ pub(crate) fn check(place: &Place, debian: Debian) -> Result<()> {
         "this host cannot run programs for arm64, which the installation of packages needs: install the package \
          qemu-user-static"
     );
+    check_toolchain(&Cargo::of_the_host()?.toolchain)
+}
+
+/// Checks that the Rust toolchain in this folder has the standard library for arm64.
+fn check_toolchain(toolchain: &Path) -> Result<()> {
+    ensure!(
+        toolchain.join("lib/rustlib").join(TARGET).is_dir(),
+        "the Rust toolchain in {} cannot compile for arm64: run `rustup target add {TARGET}`",
+        toolchain.display()
+    );
     Ok(())
 }
 
-/// Lets mmdebstrap install libraries for arm64, and Rust from Debian's backports: the host's has only its own target.
+/// Lets mmdebstrap install libraries for arm64.
 pub(crate) fn extend_bootstrap(mmdebstrap: &mut Command) {
-    let hook = format!(
-        "sed --quiet 's/ {RELEASE} / {RELEASE}-backports /p' \"$1/etc/apt/sources.list\" \
-         > \"$1/etc/apt/sources.list.d/backports.list\" &&
-         chroot \"$1\" apt-get update &&
-         chroot \"$1\" apt-get install --yes --no-install-recommends --target-release {RELEASE}-backports \
-         cargo libstd-rust-dev:arm64"
-    );
-    mmdebstrap.args(["--architectures=amd64,arm64", &format!("--customize-hook={hook}")]);
+    mmdebstrap.arg("--architectures=amd64,arm64");
     mmdebstrap.envs([PROCESSOR]);
 }
 
@@ -75,6 +79,15 @@ pub(crate) fn extend_cargo(cargo: &mut Command) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_toolchain_without_the_target_is_refused_with_the_remedy() {
+        let toolchain = tempfile::tempdir().unwrap();
+        let error = check_toolchain(toolchain.path()).unwrap_err().to_string();
+        assert!(error.ends_with("run `rustup target add aarch64-unknown-linux-gnu`"), "{error}");
+        fs::create_dir_all(toolchain.path().join("lib/rustlib").join(TARGET)).unwrap();
+        check_toolchain(toolchain.path()).unwrap();
+    }
 
     #[test]
     fn programs_for_arm64_have_no_symbols() {
