@@ -180,7 +180,7 @@ fn unreadable(refusal: Refusal) -> Problem {
         severity: Severity::Error,
         position: refusal.position,
         path: String::new(),
-        reason: refusal.reason,
+        reason: refusal.reason.to_string(),
         value: None,
         help: refusal.help.map(str::to_owned),
         secret: false,

@@ -9,7 +9,7 @@ use std::fmt;
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 
 use super::problem::Position;
-use super::spots::{NOT_YAML, Refusal, Spot, Spots};
+use super::spots::{NOT_YAML, Reason, Refusal, Spot, Spots};
 
 pub use encoding::{NotText, decode, decode_as};
 pub(super) use lookalikes::report_lookalikes;
@@ -40,7 +40,7 @@ pub(super) enum Kind {
 /// Reads a text into a tree.
 pub(super) fn parse(text: &str) -> Result<(Node, Spots), Refusal> {
     if text.len() > LARGEST {
-        let reason = format!("the file is larger than {} MiB", LARGEST >> 20);
+        let reason = Reason::Rule(format!("the file is larger than {} MiB", LARGEST >> 20));
         return Err(Refusal { position: START, reason, help: None });
     }
     refuse_controls(text)?;
@@ -63,9 +63,10 @@ fn refuse_controls(text: &str) -> Result<(), Refusal> {
     let bad = |c: char| (c.is_control() && c != '\t') || matches!(c, '\u{2028}' | '\u{2029}');
     for (line, content) in text.lines().enumerate() {
         let Some(column) = content.chars().position(bad) else { continue };
+        let reason = "there is a control character or an unusual line break here";
         return Err(Refusal {
             position: Position { line: line + 1, column: column + 1, length: 1 },
-            reason: "there is a control character or an unusual line break here".to_owned(),
+            reason: Reason::Rule(reason.to_owned()),
             help: Some("remove it: a cluster file is plain text in UTF-8"),
         });
     }
@@ -75,7 +76,7 @@ fn refuse_controls(text: &str) -> Result<(), Refusal> {
 /// Finds the tab that indents a line, if a text is not YAML because of it. The parsers describe
 /// that in several ways, some of them at the value before the tab.
 fn indented_by_tab(text: &str, refusal: &Refusal) -> Option<Refusal> {
-    let words = refusal.reason.strip_prefix("this is not YAML")?;
+    let Reason::Syntax(words) = &refusal.reason else { return None };
     let lines = if words.contains("tab") { usize::MAX } else { 1 };
     let tab = |(index, line): (usize, &str)| {
         let before = line.len() - line.trim_start_matches([' ', '-', '?']).len();
@@ -85,7 +86,7 @@ fn indented_by_tab(text: &str, refusal: &Refusal) -> Option<Refusal> {
     let first = refusal.position.line.saturating_sub(1);
     let position = text.lines().enumerate().skip(first).take(lines).find_map(tab)?;
     let reason = "there is a tab here, and YAML allows only blanks for indentation".to_owned();
-    Some(Refusal { position, reason, help: Some("write blanks instead") })
+    Some(Refusal { position, reason: Reason::Rule(reason), help: Some("write blanks instead") })
 }
 
 fn not_yaml(error: &serde_yaml::Error) -> Refusal {
@@ -94,7 +95,7 @@ fn not_yaml(error: &serde_yaml::Error) -> Refusal {
         column: location.column(),
         length: 1,
     });
-    Refusal { position, reason: format!("this is not YAML: {error}"), help: Some(NOT_YAML) }
+    Refusal { position, reason: Reason::Syntax(error.to_string()), help: Some(NOT_YAML) }
 }
 
 /// Combines values and positions, which come from two parsers. If the parsers disagree about the structure, the file is
@@ -115,9 +116,10 @@ fn join(value: Value, spot: Spot, spots: &Spots) -> Result<Node, Refusal> {
             Kind::Map(entries.into_iter().zip(children).map(named).collect::<Result<_, _>>()?)
         }
         Value::Scalar(_) | Value::List(_) | Value::Map(_) => {
+            let reason = "this is ambiguous: two YAML parsers read it in different ways";
             return Err(Refusal {
                 position: spots.position(spot),
-                reason: "this is ambiguous: two YAML parsers read it in different ways".to_owned(),
+                reason: Reason::Rule(reason.to_owned()),
                 help: Some("write it more simply: use quotes or a separate line"),
             });
         }

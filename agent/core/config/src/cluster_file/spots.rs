@@ -58,8 +58,19 @@ pub(super) struct Spots {
 #[derive(Debug)]
 pub(super) struct Refusal {
     pub(super) position: Position,
-    pub(super) reason: String,
+    pub(super) reason: Reason,
     pub(super) help: Option<&'static str>,
+}
+
+/// The reason of a [`Refusal`].
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Reason {
+    /// A YAML parser has failed, with this message.
+    #[error("this is not YAML: {0}")]
+    Syntax(String),
+    /// The text breaks a rule for cluster files.
+    #[error("{0}")]
+    Rule(String),
 }
 
 impl Spots {

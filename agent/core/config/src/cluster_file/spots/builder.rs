@@ -6,7 +6,7 @@ use std::collections::HashMap;
 
 use saphyr_parser::{Event, Marker, Parser, ScanError, Span};
 
-use super::{NOT_YAML, Place, Position, Refusal, Spot, Step};
+use super::{NOT_YAML, Place, Position, Reason, Refusal, Spot, Step};
 
 /// The deepest allowed nesting. Valid cluster files have fewer than 10 levels.
 const DEEPEST: usize = 32;
@@ -28,7 +28,7 @@ pub(super) fn places(text: &str) -> Result<Vec<Place>, Refusal> {
 fn not_yaml(error: &ScanError) -> Refusal {
     Refusal {
         position: at(*error.marker(), 1),
-        reason: format!("this is not YAML: {}", error.info()),
+        reason: Reason::Syntax(error.info().to_owned()),
         help: Some(NOT_YAML),
     }
 }
@@ -125,7 +125,7 @@ impl Builder {
         if self.open.len() >= DEEPEST {
             let reason =
                 format!("the file is nested more than {DEEPEST} levels deep, aliases expanded");
-            return Err(Refusal { position, reason, help: Some("close the brackets before this") });
+            return Err(refuse(position, &reason, "close the brackets before this"));
         }
         self.open.push(Open { spot, holds });
         Ok(())
@@ -160,11 +160,7 @@ impl Builder {
     fn push(&mut self, place: Place) -> Result<Spot, Refusal> {
         if self.places.len() >= MOST_VALUES {
             let reason = format!("the file has more than {MOST_VALUES} values, aliases expanded");
-            return Err(Refusal {
-                position: place.position,
-                reason,
-                help: Some("use fewer aliases"),
-            });
+            return Err(refuse(place.position, &reason, "use fewer aliases"));
         }
         self.places.push(place);
         Ok(Spot(u32::try_from(self.places.len() - 1).unwrap_or(u32::MAX)))
@@ -202,5 +198,5 @@ impl Builder {
 }
 
 fn refuse(position: Position, reason: &str, help: &'static str) -> Refusal {
-    Refusal { position, reason: reason.to_owned(), help: Some(help) }
+    Refusal { position, reason: Reason::Rule(reason.to_owned()), help: Some(help) }
 }
