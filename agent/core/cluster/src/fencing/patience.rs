@@ -89,9 +89,9 @@ impl Patience {
         }
     }
 
-    /// Begins the delay again for all nodes that are not in `awaited`. A VM that moves beside an
-    /// older release waits for each silent node for a moment, which is no reason to fence one that
-    /// has been away for hours.
+    /// Begins the delay again for all nodes that are not in `awaited`. A VM that moves waits for a
+    /// moment for a silent node whose last report has it from a failed move, which is no reason to
+    /// fence a node that has been away for hours.
     pub fn count_only(&mut self, awaited: &BTreeSet<NodeId>) {
         for (_, silence) in self.silences.iter_mut().filter(|(id, _)| !awaited.contains(id)) {
             silence.delay_began_at = self.now;

@@ -12,7 +12,6 @@ use trilith_types::names::{NodeId, VmId};
 use trilith_types::networks::Target;
 use trilith_types::vms::features::Features;
 
-use super::format::NINTH;
 use super::stored::vms::{NodeVms, Vm};
 use super::{Key, Kind, Snapshot, Transaction};
 
@@ -42,7 +41,7 @@ const COMMON: [Kind; 15] = [
     Kind::Counter,
 ];
 
-/// The facts that a hypervisor needs from the reports of other nodes. It exists only if no node lacks [`NINTH`].
+/// The facts that a hypervisor needs from the reports of other nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Summary {
     /// The format of this entry and of the shares.
@@ -133,9 +132,6 @@ impl Publisher {
         for (id, is_coordinator) in &self.members {
             let has_reported = |it: &&NodeVms| !it.boot.is_empty();
             let Some(report) = records.nodes.get(id).filter(has_reported) else { continue };
-            if report.format < NINTH {
-                return None;
-            }
             if !report.features.is_empty() && !features.contains(&report.features) {
                 features.push(report.features.clone());
             }

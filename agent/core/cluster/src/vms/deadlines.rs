@@ -22,11 +22,9 @@ pub fn permitted(time: Time, mut steps: Vec<Step>, view: &View) -> Vec<Step> {
 
 #[cfg(test)]
 mod tests {
-    use trilith_types::vms::RunState;
-
     use super::*;
     use crate::vms::Vm;
-    use crate::vms::decision::tests::{node, started, view, vm};
+    use crate::vms::decision::tests::{node, node_after_delivery, started, view, vm};
     use crate::vms::decision::{Stop, next};
 
     #[test]
@@ -35,8 +33,8 @@ mod tests {
         let mut stopping = started(Power::Off);
         stopping.history.stop =
             Some(Stop { since: Some(1000), limit: Some(100), ..Stop::default() });
-        for (vm, state) in [(deleted, None), (stopping, Some(RunState::Running))] {
-            let view = View { now: 9000, ..view(&vm, [node(1, "boot1", state)]) };
+        for (vm, own) in [(deleted, node(1, "boot1", None)), (stopping, node_after_delivery())] {
+            let view = View { now: 9000, ..view(&vm, [own]) };
             let steps = |steady| {
                 let time = Time { now: 9000, passed: 1000 + steady, confirmed: 9000, steady };
                 permitted(time, next(&view), &view).len()

@@ -11,7 +11,6 @@ use trilith_types::vms::{Power, RunState, Seen};
 use super::Vm;
 use super::api::Fault;
 use super::decision::{Stop, View};
-use crate::records::format::NINTH;
 
 /// The permitted times for a shutdown, in seconds.
 pub const TIMEOUTS: RangeInclusive<u64> = 1..=86_400;
@@ -81,16 +80,14 @@ pub(crate) fn new(vm: &Vm, timeout: Option<u64>) -> Stop {
     Stop { limit: Some(timeout.unwrap_or(vm.spec.shutdown_seconds())), ..Stop::default() }
 }
 
-/// Whether the time of a VM's request runs. Nodes of earlier releases report no delivery, and none is possible to a VM that
-/// QEMU has paused. The time of a withdrawn request runs once the node no longer repeats it.
+/// Whether the time of a VM's request runs. No delivery is possible to a VM that QEMU has paused.
+/// The time of a withdrawn request runs once the node no longer repeats it.
 pub(super) fn is_counting(vm: &Vm, view: &View) -> bool {
-    let report = view.nodes.get(&vm.place.node).and_then(|node| node.report.as_ref());
     let seen = seen(vm, view);
     if vm.power == Power::On {
         return !seen.is_some_and(|seen| seen.live.asked);
     }
     vm.power == Power::Cut
-        || report.is_some_and(|report| report.format < NINTH)
         || seen.is_some_and(|seen| seen.live.asked || seen.state == RunState::Paused)
 }
 
@@ -115,7 +112,6 @@ mod tests {
     fn after_report(vm: &Vm, live: Live, now: u64) -> Vm {
         let (id, mut node) = node(1, "boot1", Some(RunState::Running));
         let report = node.report.as_mut().unwrap();
-        report.format = NINTH;
         report.vms.get_mut(&vm.id).unwrap().live = live;
         match next(&View { now, ..view(vm, [(id, node)]) }).pop() {
             Some(Step::Write(vm)) => *vm,

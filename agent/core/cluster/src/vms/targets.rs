@@ -37,7 +37,7 @@ impl Vm {
 pub struct Permits(BTreeMap<String, Vec<NodeName>>);
 
 impl Permits {
-    /// The permits of a node in a cluster whose nodes all know [`Targets`]. The default permits everything.
+    /// The permits of a node. The default permits everything.
     pub fn of(vms: &BTreeMap<VmId, Vm>, node: NodeId, names: &BTreeMap<NodeId, NodeName>) -> Self {
         let permit = |vm: &Vm| {
             let is_open = vm.place.node == node && vm.targets.question.is_none();
@@ -164,7 +164,7 @@ pub(super) fn followed(mut vm: Vm, view: &View, twins: &[NodeId]) -> Vm {
         wanted.clear();
     }
     let is_idle = vm.targets.nodes.is_empty() && wanted.is_empty();
-    if (is_idle && twins.is_empty()) || view.has_old_nodes() {
+    if is_idle && twins.is_empty() {
         vm.targets = Targets::default();
     } else if has_stayed(&vm, report) && (is_idle || !vm.targets.nodes.is_empty()) {
         vm.targets.nodes.clear();

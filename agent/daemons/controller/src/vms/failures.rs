@@ -7,7 +7,6 @@ use tokio::time::Instant;
 use trilith_cluster::fencing::bmc::{Server, Servers};
 use trilith_cluster::fencing::patience::Patience;
 use trilith_cluster::fencing::{self, Facts, Fence, Step};
-use trilith_cluster::records::format::NINTH;
 use trilith_cluster::records::{Key, Snapshot, Table, Transaction, Versioned};
 use trilith_cluster::vms::decision::{NodeView, View};
 use trilith_cluster::vms::placement;
@@ -97,13 +96,6 @@ impl<'a> Failures<'a> {
 
     fn is_alive(&self, id: NodeId) -> bool {
         self.sessions.contains(&id) && !self.failed.contains(&id)
-    }
-
-    /// The nodes that must not keep the lock. The session of one that has failed would last for seconds more. One with an
-    /// older release would fence without patience, and take missing watchers for proof.
-    pub(super) fn unfit(&self, me: NodeId) -> BTreeSet<NodeId> {
-        let older = self.reports.iter().filter(|(id, it)| **id != me && it.format < NINTH);
-        older.map(|(id, _)| id).chain(&self.failed).copied().collect()
     }
 
     /// The nodes, for the decisions about VMs.
@@ -269,7 +261,7 @@ mod tests {
         let judge = |records: &Snapshot| {
             let all = Failures::read(&entries, records, 0);
             let steps = all.steps(&facts, &Patience::new(Policy::default()));
-            (all.views()[&id].alive, all.unfit(id).is_empty(), steps.len())
+            (all.views()[&id].alive, all.failed.is_empty(), steps.len())
         };
         let mut records = Snapshot::default();
         let report = from_value(json!({"name": "hv1", "boot": "b", "vms": {}})).unwrap();

@@ -156,7 +156,7 @@ impl Lead {
         let failures = Failures::read(&nodes, records, trilith_clock::time().confirmed);
         self.stopwatch.look(&failures);
         self.director.look(records);
-        if !self.lock(store, records, &failures.unfit(self.me)).await? {
+        if !self.lock(store, records, &failures.failed).await? {
             return Ok(());
         }
         let changes = [self.finish(records), self.fences.results()].concat();
@@ -244,12 +244,13 @@ impl Lead {
         self.fences.round(failures, view, &self.stopwatch.patience, (store, &self.election))
     }
 
-    /// Takes the lock if it is free, or its holder is unfit. Returns whether this node can decide now.
+    /// Takes the lock if it is free, or its holder has failed: that session would last for
+    /// seconds more. Returns whether this node can decide now.
     async fn lock(
         &mut self,
         store: &Store,
         records: &Snapshot,
-        unfit: &BTreeSet<NodeId>,
+        failed: &BTreeSet<NodeId>,
     ) -> Result<bool, StoreError> {
         let (key, holder) = (Key::lock(), records.lock.as_ref());
         records.readable(&key)?;
@@ -261,7 +262,7 @@ impl Lead {
         if self.holds || self.is_resting() {
             return Ok(self.holds);
         }
-        if unfit.contains(&self.me) || other.is_some_and(|other| !unfit.contains(&other)) {
+        if failed.contains(&self.me) || other.is_some_and(|other| !failed.contains(&other)) {
             return Ok(false);
         }
         // A lock of this node belongs to an earlier session, which is over.
@@ -345,7 +346,7 @@ impl Lead {
     }
 }
 
-/// Whether another node has taken the lock from this one. An older release does so although it is unfit.
+/// Whether another node has taken the lock from this one. It does so if it regards this one as failed.
 fn is_taken(holder: Option<&Versioned<NodeId>>, me: NodeId, replaced: Option<i64>) -> bool {
     holder.is_some_and(|it| it.value != me && Some(it.created) != replaced)
 }

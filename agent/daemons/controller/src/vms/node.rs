@@ -183,9 +183,7 @@ impl Node {
         vms: &BTreeMap<VmId, Vm>,
         seen: Option<&State>,
     ) -> Result<Orders, HostError> {
-        let permits = (!self.has_nodes_before(format::NINTH, records))
-            .then(|| Permits::of(vms, self.id, &self.names));
-        self.departures.permit(permits.unwrap_or_default(), vms)?;
+        self.departures.permit(Permits::of(vms, self.id, &self.names), vms)?;
         // The drain program first shows a move in its state, and then begins it only if the request still has it.
         let is_quiet = host::moves().is_ok_and(|state| state.doing.is_none());
         let mut outdated = BTreeMap::new();

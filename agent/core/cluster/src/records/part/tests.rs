@@ -20,10 +20,10 @@ fn interest() -> Interest {
     Interest::new(id(ME), [id(1)].into())
 }
 
-fn report(format: u16, feature: &str) -> NodeVms {
+fn report(feature: &str) -> NodeVms {
     let text = include_str!("../../../../../../tests/released/b9c1961/node.json");
     let (old, keeper) = (serde_json::from_str(text).unwrap(), Some(Status::default()));
-    NodeVms { format, keeper, features: [feature].into_iter().collect(), ..old }
+    NodeVms { keeper, features: [feature].into_iter().collect(), ..old }
 }
 
 fn vm(number: usize, node: u16) -> Vm {
@@ -39,7 +39,7 @@ fn apply(records: &Snapshot, changes: impl IntoIterator<Item = Transaction>) -> 
 
 /// The records after the coordinator has taken the lock and has written the shares.
 fn cluster(vms: &[Vm]) -> Snapshot {
-    let reports = (1..=6).map(|it| Key::report(id(it)).put(&report(NINTH, "sse"), None));
+    let reports = (1..=6).map(|it| Key::report(id(it)).put(&report("sse"), None));
     let all = apply(&Snapshot::default(), reports.chain(vms.iter().map(Transaction::create)));
     let all = apply(&all, [Key::lock().create_ephemeral(&id(1)), publisher().with_lock(&all)]);
     apply(&all, publisher().changes(&all))
@@ -143,15 +143,14 @@ fn the_part_is_not_enough_while_an_older_release_has_the_lock() {
 }
 
 #[test]
-fn the_summary_follows_the_reports_and_goes_with_an_old_node() {
+fn the_summary_follows_the_reports() {
     let after = |node: u16, report: NodeVms| {
         let whole = cluster(&[]);
         let whole = apply(&whole, [whole.put_at(&Key::report(id(node)), &report)]);
         apply(&whole, publisher().changes(&whole))
     };
-    assert_eq!(after(5, report(NINTH, "avx")).summary.unwrap().value.features.len(), 2);
-    assert!(after(5, report(NINTH - 1, "sse")).summary.is_none());
-    assert!(!interest().is_enough(&after(1, NodeVms { keeper: None, ..report(NINTH, "sse") })));
+    assert_eq!(after(5, report("avx")).summary.unwrap().value.features.len(), 2);
+    assert!(!interest().is_enough(&after(1, NodeVms { keeper: None, ..report("sse") })));
 }
 
 #[test]

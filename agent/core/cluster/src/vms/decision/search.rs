@@ -117,7 +117,7 @@ fn find_moved(vm: &Vm, view: &View, own_qemu: OwnQemu) -> Option<Found<'static>>
     if own_qemu == OwnQemu::MayExist {
         nodes.insert(vm.place.node);
     }
-    nodes.retain(|node| *node != host.node && !view.has_old_nodes());
+    nodes.remove(&host.node);
     let place = Place { node: host.node, starts: host.start.number, start: Some(host.start) };
     Some(Found::Elsewhere(place, Targets { nodes, question: None }))
 }
@@ -140,7 +140,7 @@ fn is_stale(vm: &Vm, view: &View, node: NodeId, seen: &Seen) -> bool {
     };
     let is_from_earlier_move = !vm.targets.nodes.is_empty() && !vm.targets.nodes.contains(&node);
     // The VM may have continued, and been suspended again, since the record has dropped this node.
-    let is_dropped = vm.targets.nodes.is_empty() && !view.has_old_nodes() && !has_left(vm, view);
+    let is_dropped = vm.targets.nodes.is_empty() && !has_left(vm, view);
     is_suspended(vm, seen) && (may_have_continued || is_from_earlier_move || is_dropped)
 }
 
@@ -161,31 +161,19 @@ fn possible_hosts(vm: &Vm, view: &View, over: &Over<'_>, boot_is_over: bool) -> 
     let paused =
         sightings(vm, view).filter(|sighting| is_lost && sighting.seen.state == RunState::Paused);
     nodes.extend(paused.map(|sighting| sighting.node));
-    let other_members =
-        view.nodes.keys().filter(|id| **id != vm.place.node && view.is_member(**id));
-    if view.has_old_nodes() {
-        // Older releases record no targets, so a rollout may have moved it to any node.
-        nodes.extend(vm.open_move().map(|moving| moving.to));
-        let may_have_moved = is_lost && vm.spec.devices.is_empty();
-        nodes.extend(other_members.filter(|id| may_have_moved && may_host(view, **id)));
-    } else if is_lost && !boot_is_over && nodes.is_empty() {
+    if is_lost && !boot_is_over && nodes.is_empty() {
         // A person has moved it with `virsh`.
+        let other_members =
+            view.nodes.keys().filter(|id| **id != vm.place.node && view.is_member(**id));
         nodes.extend(other_members.filter(|id| view.is_alive(**id)));
     }
     nodes
-}
-
-/// Whether a node has not reported its shutdown. A drain proves nothing: it may be later than the
-/// move.
-fn may_host(view: &View, id: NodeId) -> bool {
-    view.nodes.get(&id).is_some_and(|node| node.stopping().is_none())
 }
 
 /// What a VM waits for until each of these nodes has denied that it has the VM, or is fenced;
 /// `None`: the wait is over.
 fn await_denials(vm: &Vm, view: &View, nodes: BTreeSet<NodeId>) -> Option<Found<'static>> {
     let asked = vm.targets.question.filter(|question| matches!(question, Question::Arrived(_)));
-    let can_ask = !view.has_old_nodes();
     let may_have_vm = |id: &NodeId| {
         let Some(report) = view.nodes.get(id).and_then(|node| node.unfenced(vm)) else {
             return false;
@@ -193,8 +181,7 @@ fn await_denials(vm: &Vm, view: &View, nodes: BTreeSet<NodeId>) -> Option<Found<
         let seen = report.vms.get(&vm.id).filter(|seen| seen.start == vm.place.starts);
         let answered = seen.and_then(|seen| seen.live.answered).map(Question::Arrived);
         // A report from before the question may also be from before the arrival of the VM.
-        let is_current =
-            if can_ask { asked.is_some() && answered == asked } else { view.is_alive(*id) };
+        let is_current = asked.is_some() && answered == asked;
         !is_current
             || seen.is_some_and(|seen| seen.state.has_qemu() && !is_stale(vm, view, *id, seen))
     };
@@ -202,9 +189,6 @@ fn await_denials(vm: &Vm, view: &View, nodes: BTreeSet<NodeId>) -> Option<Found<
     let awaited = nodes.iter().copied().filter(may_have_vm).min_by_key(|id| view.is_alive(*id))?;
     if !view.is_alive(awaited) {
         return Some(Found::Silent(awaited));
-    }
-    if !can_ask {
-        return Some(Found::Sought(vm.targets.clone()));
     }
     let question = asked.or(Some(Question::Arrived(view.transaction)));
     Some(Found::Sought(Targets { nodes, question }))

@@ -63,6 +63,13 @@ pub(crate) fn node(number: u16, boot: &str, state: Option<RunState>) -> (NodeId,
     (id(number), NodeView { report: Some(report), alive: true, ..NodeView::default() })
 }
 
+/// Node 1, which has delivered the request to shut down to its running VM.
+pub(crate) fn node_after_delivery() -> (NodeId, NodeView) {
+    let (id, mut node) = node(1, "boot1", Some(RunState::Running));
+    node.report.as_mut().unwrap().vms.values_mut().for_each(|seen| seen.live.asked = true);
+    (id, node)
+}
+
 fn over(why: Ended) -> RunState {
     RunState::Ended { why }
 }
@@ -133,7 +140,7 @@ fn a_vm_does_not_start_while_its_volumes_are_open() {
 
 #[test]
 fn a_vm_that_does_not_shut_down_is_switched_off_after_its_limit() {
-    let nodes = || [node(1, "boot1", Some(RunState::Running))];
+    let nodes = || [node_after_delivery()];
     let vm = written(&view(&started(Power::Off), nodes()));
     assert_eq!(vm.power, Power::Off);
     let later = |seconds: u64| View { now: 1000 + seconds, ..view(&vm, nodes()) };
@@ -146,7 +153,7 @@ fn a_vm_that_does_not_shut_down_is_switched_off_after_its_limit() {
 
 #[test]
 fn a_step_back_of_the_clock_suspends_neither_a_shutdown_nor_a_start() {
-    let nodes = || [node(1, "boot1", Some(RunState::Running))];
+    let nodes = || [node_after_delivery()];
     let mut stops = started(Power::Off);
     stops.history.stop = Some(Stop { since: Some(900_000), ..Stop::default() });
     let later = View { now: 1000 + PATIENCE, ..view(&written(&view(&stops, nodes())), nodes()) };
@@ -236,10 +243,13 @@ fn the_record_follows_a_vm_that_has_moved() {
     }
     let left = || node(1, "boot1", Some(over(Ended::Moved)));
     let arrives = [left(), node(2, "boot9", Some(RunState::Paused))];
-    assert_eq!(next(&view(&started(Power::On), arrives)), []);
+    let sought = written(&view(&started(Power::On), arrives.clone()));
+    assert_eq!(sought.place, started(Power::On).place);
+    assert_eq!(sought.targets.nodes, [id(2)].into());
+    assert_eq!(next(&view(&sought, arrives)), []);
     let (second, there) = node(2, "boot9", None);
     let silent = [left(), (second, NodeView { alive: false, ..there })];
-    let vm = written(&view(&started(Power::On), silent));
+    let vm = written(&view(&sought, silent));
     assert!(vm.place.start.is_some(), "it may run on the silent node");
 }
 
@@ -248,6 +258,8 @@ fn a_requested_move_ends_on_the_new_node_or_with_the_reason_why_not() {
     let vm = moves::requested(&started(Power::On), id(2), 7);
     let (first, there) = node(1, "boot1", Some(RunState::Running));
     let nodes = || [(first, there.clone()), node(2, "boot9", None)];
+    let vm = written(&view(&vm, nodes()));
+    assert_eq!(vm.targets.nodes, [id(2)].into());
     assert_eq!(next(&view(&vm, nodes())), [], "its node moves it");
     let arrived = [node(1, "boot1", None), node(2, "boot9", Some(RunState::Running))];
     let moved = written(&view(&vm, arrived));
@@ -268,14 +280,16 @@ fn after_a_failed_move_a_vm_with_this_fallback_restarts_on_the_new_node_if_that_
         let (first, mut own) = node(1, "boot1", Some(state));
         let progress = Progress { number: 7, percent: 10, failed: Some("too slow".into()) };
         own.report.as_mut().unwrap().moving.insert(vm.id.clone(), progress);
-        let (second, other) = node(2, "boot9", None);
+        // The new node denies that the VM has arrived, once the record asks.
+        let (second, mut other) = node(2, "boot9", Some(over(Ended::Moved)));
+        other.report.as_mut().unwrap().vms.values_mut().for_each(|it| it.live.answered = Some(0));
         written(&view(vm, [(first, own), (second, NodeView { alive, ..other })]))
     };
     let stays = failed(&vm, RunState::Running, false);
     assert_eq!((stays.power, stays.destination()), (Power::On, id(1)));
     let mut vm = failed(&vm, RunState::Running, true);
-    assert_eq!((vm.power, vm.destination(), vm.format), (Power::Off, id(2), 2));
-    for _ in 0..3 {
+    assert_eq!((vm.power, vm.destination(), vm.format), (Power::Off, id(2), format::NINTH));
+    for _ in 0..4 {
         vm = failed(&vm, over(Ended::Shutdown), true);
     }
     assert_eq!((vm.place.node, vm.power, vm.moving), (id(2), Power::On, None));
@@ -307,8 +321,10 @@ fn a_deleted_vm_is_switched_off_and_removed() {
 #[test]
 fn a_snapshot_is_taken_while_the_vm_runs_and_its_node_answers() {
     let snapshot = vm(Power::On).new_snapshot("monday".to_owned().try_into().unwrap(), 7);
-    let taken = snapshots::begun(&started(Power::On), Action::Take, snapshot);
+    let begun = snapshots::begun(&started(Power::On), Action::Take, snapshot);
     let (first, there) = node(1, "boot1", Some(RunState::Running));
+    // The result of the freeze is recorded first.
+    let taken = written(&view(&begun, [(first, there.clone())]));
     let step = [Step::Snapshot(taken.id.clone())];
     assert_eq!(next(&view(&taken, [(first, there.clone())])), step);
     let misses = |number| {

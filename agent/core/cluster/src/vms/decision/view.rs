@@ -6,7 +6,7 @@ use trilith_types::names::{NodeId, VmId};
 
 use super::search::{Found, find};
 use crate::fencing::Fence;
-use crate::records::format::{self, NEWEST};
+use crate::records::format::NEWEST;
 use crate::vms::{NodeVms, Vm, snapshots};
 
 /// The state of all VMs. The reports must not be older than the records, so read the records first.
@@ -58,13 +58,6 @@ impl View {
     /// Whether the cluster file has a node.
     pub(crate) fn is_member(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some_and(|node| !node.is_removed)
-    }
-
-    /// Whether any node runs a release that moves VMs without
-    /// [`crate::vms::targets::Targets`].
-    pub(crate) fn has_old_nodes(&self) -> bool {
-        let members = self.nodes.values().filter(|node| !node.is_removed);
-        members.filter_map(|node| node.report.as_ref()).any(|report| report.format < format::NINTH)
     }
 
     /// Whether a node answers.

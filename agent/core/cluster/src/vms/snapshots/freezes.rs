@@ -7,7 +7,6 @@ use trilith_protocol::volumes::snapshots::{Freeze, Snapshot};
 use trilith_types::vms::live::Live;
 
 use super::{Action, freeze};
-use crate::records::format::NINTH;
 pub use crate::records::stored::vms::snapshots::Results;
 use crate::vms::decision::View;
 use crate::vms::{NodeVms, Vm};
@@ -38,9 +37,9 @@ pub(super) fn is_awaited(vm: &Vm, snapshot: &Snapshot, view: &View) -> bool {
     done.freeze != Some(wanted) && view.now.abs_diff(snapshot.created) < limit
 }
 
-/// The record with the result for a snapshot that is taken now; `None`: it has one, or its node reports none.
+/// The record with the result for a snapshot that is taken now; `None`: it has one, or its node has never reported.
 pub(super) fn noted(vm: &Vm, snapshot: &Snapshot, view: &View) -> Option<Vm> {
-    if snapshot.freeze_in(&vm.freezes).is_some() || report(vm, view)?.format < NINTH {
+    if snapshot.freeze_in(&vm.freezes).is_some() || report(vm, view).is_none() {
         return None;
     }
     let result = match with_agent(vm, view).map(|live| &live.done) {
@@ -104,7 +103,6 @@ mod tests {
     fn step(vm: &Vm, done: &Value, now: u64) -> Option<Step> {
         let (id, mut node) = node(1, "boot1", Some(RunState::Running));
         let report = node.report.as_mut().unwrap();
-        report.format = NINTH;
         report.vms.get_mut(&vm.id).unwrap().live =
             serde_json::from_value(json!({"agent": true, "done": done})).unwrap_or_default();
         next(vm, &View { now, ..view(vm, [(id, node)]) })

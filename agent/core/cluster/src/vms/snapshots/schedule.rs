@@ -118,7 +118,7 @@ mod tests {
     fn at(vm: &Vm, now: u64) -> Option<Vm> {
         let view = View { now, ..view(vm, [node(1, "boot1", Some(RunState::Running))]) };
         next(&view).into_iter().find_map(|step| match step {
-            Step::Write(vm) if vm.snapshot.is_some() => Some(*vm),
+            Step::Write(new) if new.snapshot.is_some() && new.snapshot != vm.snapshot => Some(*new),
             _ => None,
         })
     }

@@ -8,7 +8,7 @@ use trilith_types::vms::Seen;
 
 use super::*;
 use crate::records::Table;
-use crate::records::format::{EIGHTH, NEWEST, NINTH};
+use crate::records::format::NINTH;
 use crate::shutdown::Stopping;
 use crate::vms::Volumes;
 use crate::vms::api::view::{Nodes, Revision};
@@ -29,7 +29,6 @@ impl Site {
         let own = node(1, "boot1", Some(RunState::Running));
         let mut site =
             Self(view(&started(Power::On), [own, node(2, "b", None), node(3, "c", None)]));
-        (1..=3).for_each(|number| site.report(number).format = NEWEST);
         site.node(3).alive = false;
         site
     }
@@ -208,39 +207,23 @@ fn the_target_of_a_failed_move_is_forgotten_when_the_vm_is_seen_to_stay() {
 }
 
 #[test]
-fn beside_an_older_release_each_silent_node_that_has_not_shut_down_may_have_the_vm() {
+fn a_later_move_waits_for_a_moment_for_the_silent_target_of_a_failed_one() {
     let mut site = Site::moving();
-    site.report(2).format = EIGHTH;
-    assert_eq!(site.settle().format, 1);
-    site.restart();
-    assert_eq!(site.0.awaited(), [id(3)].into());
-    site.0.drained.insert(id(3));
-    assert_eq!(site.settle().place.starts, 3, "a person has drained it after its failure");
-    site.report(3).stopping = Some(Stopping::default());
-    assert_eq!(site.settle().place.starts, 4);
-}
+    site.sees(2, RunState::Paused);
+    site.node(2).alive = false;
+    site.report(1).leaving.clear();
+    site.settle();
+    site.sees(1, RunState::Running);
+    let vm = site.settle();
+    assert!(vm.targets.nodes.is_empty() && site.0.awaited().is_empty());
 
-#[test]
-fn beside_an_older_release_a_fence_ends_only_the_vms_that_need_a_lease() {
-    for (ha, starts) in [(true, 4), (false, 3)] {
-        let (mut site, mut vm) = (Site::new(), started(Power::On));
-        vm.spec.ha = ha;
-        site.store(vm);
-        site.report(2).format = EIGHTH;
-        site.node(3).fenced = Some("c".into());
-        site.restart();
-        assert_eq!(site.settle().place.starts, starts);
-    }
-}
-
-#[test]
-fn beside_an_older_release_a_vm_with_a_device_of_its_node_waits_for_no_other() {
-    let (mut site, mut vm) = (Site::new(), started(Power::On));
-    vm.spec.devices = serde_yaml::from_str("[gpu]").unwrap();
-    site.store(vm);
-    site.report(3).format = EIGHTH;
-    site.restart();
-    assert_eq!(site.settle().place.starts, 4);
+    site.node(3).alive = true;
+    site.report(1).leaving.insert(vm.id, id(3));
+    site.settle();
+    site.sees(1, LEFT);
+    assert_eq!(site.0.awaited(), [id(2)].into());
+    site.sees(3, RunState::Running);
+    assert!(site.0.awaited().is_empty());
 }
 
 #[test]
