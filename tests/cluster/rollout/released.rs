@@ -27,6 +27,7 @@ use crate::{say, vms};
 
 mod ceph; // from Ceph 18 to 20
 mod objects; // snapshots, networks, tokens, backups and replicas
+mod recording; // the stored data of the earlier release, for the unit tests
 mod steps; // the steps of the changelog
 mod tool; // the earlier `trilith`
 
@@ -46,6 +47,7 @@ fn vms_of_an_earlier_release_run_on_through_a_rollout() -> Result<()> {
     let token = objects::create_token(site).context("before the upgrade");
     let backup = objects::back_up(site).context("before the upgrade");
     let cellar = old_peer(site);
+    recording::record(&mut all, site);
     vms::writer::start(lab)?;
     let before = upgrade_with_vms(lab);
     steps::after_the_upgrade(&mut all, lab)?;
@@ -89,12 +91,15 @@ fn old_spec() -> Result<Spec> {
     })
 }
 
-/// Starts the cluster that is upgraded. It has a trunk and a target for backups.
+/// Starts the cluster that is upgraded. It has a trunk, a prefix for public addresses and a target for backups.
 fn old_cluster() -> Result<Lab> {
     let (mut spec, file) = (old_spec()?, NamedTempFile::new()?);
     spec.releases.push(Release { version: version(SECOND)?, root: artifact::root()? });
-    let trunk =
-        "\nvm_networks: {trunks: {lan: {link: lan}}}\nlinks:\n  lan: {bridge: {ports: []}}\n";
+    let trunk = "
+vm_networks: {trunks: {lan: {link: lan}}, routed: [203.0.113.0/24]}
+links:
+  lan: {bridge: {ports: []}}
+";
     let text = fs::read_to_string(&spec.cluster)?.replace("\nlinks:\n", trunk);
     let disk = objects::DISK;
     fs::write(&file, format!("{text}backups:\n  targets:\n    usb: {{disk: {disk}, node: 3}}\n"))?;

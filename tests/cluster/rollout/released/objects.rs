@@ -18,11 +18,12 @@ use crate::vms::{count, node, refused, vm};
 pub(super) const DISK: &str = "/dev/disk/by-label/backups";
 
 /// A file in the operator's folder.
-fn file(site: &Site, name: &str) -> PathBuf {
+pub(super) fn file(site: &Site, name: &str) -> PathBuf {
     site.lab.cluster().file().with_file_name(name)
 }
 
-fn content(site: &Site, name: &str) -> Result<Vec<String>> {
+/// The digests of the disks and volumes of a VM.
+pub(super) fn content(site: &Site, name: &str) -> Result<Vec<String>> {
     site.digests(&site.disks(name)?)
 }
 

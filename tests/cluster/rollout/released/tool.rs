@@ -39,10 +39,17 @@ const VIEWS: [(&str, &str); 22] = [
     ("history", ""),
 ];
 
-/// Like [`trilith`], with the program that has built the earlier image.
-pub(super) fn old(lab: &Lab, line: &str) -> Result<String> {
+/// A command line for the `trilith` that has built the earlier image.
+pub(super) fn old_command(line: &str) -> Result<Command> {
     let mut command = Command::new(old_image()?.with_file_name("../debug/trilith"));
-    command.args(line.split(' ')).arg("--cluster").arg(lab.cluster().file());
+    command.args(line.split(' '));
+    Ok(command)
+}
+
+/// Like [`trilith`], with the earlier program.
+pub(super) fn old(lab: &Lab, line: &str) -> Result<String> {
+    let mut command = old_command(line)?;
+    command.arg("--cluster").arg(lab.cluster().file());
     lab.inside(|| run(&mut command))
 }
 
