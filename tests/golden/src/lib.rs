@@ -7,6 +7,7 @@
 mod case; // the format of a file with sections
 mod plans; // the plans of a subject of the agent
 mod status; // parts of the status of a node
+mod stored; // data that an earlier release has stored
 #[cfg(test)]
 mod tests;
 
@@ -17,6 +18,7 @@ use std::{env, fs};
 pub use case::Case;
 pub use plans::check_plans;
 pub use status::{faults, reworded};
+pub use stored::{lost_values, recorded};
 
 const PLANS: &str = "agent/core/plans";
 /// The number of lines of each text that the report of a difference shows.

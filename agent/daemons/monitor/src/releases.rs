@@ -20,7 +20,7 @@ use crate::monitor::{Monitor, every};
 
 /// The release of this node, and the time at which it first ran here.
 #[derive(Serialize, Deserialize)]
-struct Running {
+pub(crate) struct Running {
     release: String,
     since: u64,
 }

@@ -1,5 +1,8 @@
+use std::collections::BTreeMap;
 use std::fs;
 
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::json;
 use tempfile::TempDir;
 use trilith_node::diagnosis::disks::{Disk, Health};
@@ -210,4 +213,36 @@ fn the_tables_of_the_kernel_are_measured_where_their_files_exist() {
         r#"trilith_node_table_limit{node="n1",table="neighbours_ipv4"} 65536"#,
     ];
     assert_eq!(values, expected);
+}
+
+/// Loads a stored file like the monitor, and returns the text that the monitor would store.
+fn stored_again<T: Serialize + DeserializeOwned>(text: &str) -> Option<String> {
+    let root = tree(&[("file", text)]);
+    let value: T = files::load(root.path().join("file").to_str()?)?;
+    serde_json::to_string(&value).ok()
+}
+
+#[test]
+fn recorded_files_of_b6a04ed0_are_loaded_without_loss() {
+    let recording = fs::read(trilith_golden::recorded("var.json")).unwrap();
+    let nodes: BTreeMap<String, BTreeMap<String, String>> =
+        serde_json::from_slice(&recording).unwrap();
+    let all = nodes.values().flatten();
+    for (path, text) in all.filter(|(path, _)| path.starts_with("/var/lib/trilith-monitor/")) {
+        let rewritten = match path.as_str() {
+            files::LEDGER => stored_again::<crate::monitor::Copied>(text),
+            files::CURSOR => stored_again::<String>(text),
+            files::DEFECTS => stored_again::<disks::Defects>(text),
+            files::MEMBERS => stored_again::<disks::Members>(text),
+            files::FAULTS => stored_again::<hardware::Faults>(text),
+            files::RELEASE => stored_again::<crate::releases::Running>(text),
+            // Only its existence counts.
+            files::RUNNING => continue,
+            _ => panic!("{path} has no reader"),
+        };
+        let rewritten = rewritten.unwrap_or_else(|| panic!("cannot load {path}: {text}"));
+        let lost = trilith_golden::lost_values(text, &rewritten).unwrap();
+        assert!(lost.is_empty(), "{path} loses {lost:?}");
+    }
+    assert!(nodes["n1"][files::LEDGER].contains("fans"), "the ledger has no silence");
 }
