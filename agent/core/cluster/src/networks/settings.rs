@@ -11,7 +11,6 @@ use super::api::{ChangeNetwork, NewAclRule};
 use super::changes::MOST_RULES;
 use crate::networks::changes::ObjectChanges as _;
 use crate::records::Refusal::{self, Conflict, Missing, Wrong};
-use crate::records::format::{EIGHTH, SIXTH, THIRTEENTH};
 
 /// Maximum of reserved addresses in a network. They are part of its record.
 const MOST_RESERVED: usize = 1000;
@@ -21,18 +20,6 @@ const LONGEST_DOMAIN: usize = 72;
 /// The settings of the networks in the records.
 #[easy_ext::ext(NetworkSettings)]
 pub impl Records {
-    /// The format that all nodes must know to apply these records.
-    fn format(&self) -> u16 {
-        if self.networks.values().any(|it| it.file.is_some())
-            || self.groups.values().any(|it| it.file.is_some())
-        {
-            return THIRTEENTH;
-        }
-        let is_plain =
-            |it: &Network| it.domain.is_none() && it.reserved.is_empty() && it.acl.is_empty();
-        if self.networks.values().all(is_plain) { SIXTH } else { EIGHTH }
-    }
-
     /// The settings that a network has unless a request names others.
     fn usual_settings(&self, name: &NetName, site: &Site) -> ChangeNetwork {
         let mut subnets = self.networks.get(name).into_iter().flat_map(|it| &it.subnets);

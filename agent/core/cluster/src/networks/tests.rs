@@ -37,7 +37,6 @@ fn a_given_ethernet_address_replaces_the_derived_one_and_is_unique() {
 #[test]
 fn a_reserved_address_goes_only_to_its_card() {
     let (mut sample, mac) = (Sample::full(), "52:54:00:00:00:07");
-    assert_eq!(sample.records.format(), 6);
     for (request, reason) in [
         (json!({"address": "10.2.0.3"}), "Ok"),
         (json!({"address": "10.2.0.4", "mac": mac}), "Ok"),
@@ -51,7 +50,6 @@ fn a_reserved_address_goes_only_to_its_card() {
         let done = sample.records.reserve(&name("back"), serde_json::from_value(request).unwrap());
         assert!(format!("{done:?}").contains(reason), "{reason}: {done:?}");
     }
-    assert_eq!(sample.records.format(), 8);
     sample.vm("one", 1, json!([{"network": "back"}])).unwrap();
     assert_eq!(addresses(&sample, "one"), ["10.2.0.5"]);
     sample.vm("two", 1, json!([{"network": "back", "mac": mac}])).unwrap();

@@ -42,11 +42,11 @@ const FOURTH: u16 = 4;
 /// The format that adds the port at which a VM is ready.
 const FIFTH: u16 = 5;
 /// The format that adds the networks of VMs.
-pub const SIXTH: u16 = 6;
+const SIXTH: u16 = 6;
 /// The format that adds virtual functions.
 const SEVENTH: u16 = 7;
 /// The format of the nodes that know backups and replication.
-pub const EIGHTH: u16 = 8;
+const EIGHTH: u16 = 8;
 /// The format that adds the time for a shutdown, among others.
 pub const NINTH: u16 = 9;
 /// The format that adds the restart in an upgrade.

@@ -5,7 +5,6 @@ use trilith_types::networks::Records;
 
 use super::Cluster;
 use crate::networks::api::NewPublic;
-use crate::networks::settings::NetworkSettings as _;
 use crate::records::{Refusal, Snapshot, Transaction};
 use crate::vms::Vm;
 
@@ -16,7 +15,6 @@ pub fn change(
 ) -> Result<(Records, Transaction), Refusal> {
     let mut networks = (*cluster.records.networks).clone();
     edit(&mut networks, cluster.records)?;
-    cluster.require(networks.format())?;
     let changes = cluster.records.put_networks(&networks);
     Ok((networks, changes))
 }
@@ -39,11 +37,10 @@ mod tests {
     use crate::vms::changes::tests::World;
 
     #[test]
-    fn changes_wait_for_all_nodes_and_conflict_with_each_other() {
+    fn changes_conflict_with_each_other() {
         let add = |world: &World, tenant| {
             change(world.cluster(), |it, _| it.add_tenant(&name(tenant))).map(|(_, it)| it)
         };
-        assert!(matches!(add(&World::new(1), "shop"), Err(Refusal::Conflict(_))));
         let mut world = World::new(NEWEST);
         let (first, second) = (add(&world, "shop").unwrap(), add(&world, "mail").unwrap());
         world.commit(&first);
