@@ -16,21 +16,32 @@ use crate::remote::node::agent::Refusal;
 /// The most nodes that are asked for one version. Each node that this computer cannot reach costs a timeout.
 const MOST_ASKED: usize = 3;
 
-/// Fails if a node is too old. A version whose nodes cannot be asked is only noted, because a single node that is off, or
-/// that `--address` does not reach, would otherwise prevent every upgrade.
+/// Fails if a node is too old. For a version whose nodes cannot be asked, the API decides. If that does not answer either,
+/// there is only a note, because a node that is off, or that `--address` does not reach, would otherwise prevent every upgrade.
 pub(super) fn check(way: &Way<'_>, view: &View) -> Result<()> {
     let mut formats = BTreeMap::new();
+    let mut reasons = Vec::new();
     for (version, mut nodes) in oldest::nodes_to_ask(view) {
         // This computer reaches at least one coordinator.
         nodes.sort_by_key(|id| !way.cluster.config.coordinators.contains(id));
         match first_format(way, &nodes) {
             Ok(format) => _ = formats.insert(version.clone(), format),
-            Err(error) => exit::note(&format!(
-                "cannot check whether {version} is new enough for a direct upgrade: {error:#}"
-            )),
+            Err(error) => reasons.push(format!("version {version}: {error:#}; ")),
         }
     }
-    Ok(oldest::check(view, &formats)?)
+    oldest::check(view, &formats)?;
+    let unasked = oldest::unasked(view, &formats);
+    if unasked.is_empty() {
+        return Ok(());
+    }
+    match way.about() {
+        Ok(about) => oldest::check_unasked(unasked, &about.can)?,
+        Err(error) => exit::note(&format!(
+            "cannot check whether all nodes are new enough for a direct upgrade: {}{error:#}",
+            reasons.concat()
+        )),
+    }
+    Ok(())
 }
 
 /// The newest record format that the first of these nodes to answer knows.

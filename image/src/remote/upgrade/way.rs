@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use tokio::time::error::Elapsed;
 use trilith_cluster::rollout::View;
+use trilith_cluster::vms::api::About;
 use trilith_config::cluster_file::Node;
 use trilith_config::operators;
 use trilith_config::secrets::Secret;
@@ -17,6 +18,7 @@ use trilith_types::version::Version;
 
 use crate::cluster::Cluster;
 use crate::exit::{self, Exit};
+use crate::remote::api::Api;
 use crate::remote::node::agent::{Agent, Refusal, is_of_certificate};
 
 /// Interval between two requests for the state of the rollout.
@@ -146,6 +148,11 @@ impl<'a> Way<'a> {
             }
         }
         bail!("no node gives its package list:\n  {}", errors.join("\n  "))
+    }
+
+    /// Asks the API what the cluster can do.
+    pub(super) fn about(&self) -> Result<About> {
+        Api::new(self.cluster.clone(), self.operator.clone())?.get(&trilith_endpoints::about())
     }
 
     /// Connects to the agent of a node.

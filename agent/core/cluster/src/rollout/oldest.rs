@@ -3,19 +3,24 @@
 //! The version of an image is chosen by its operator, and does not show the release of Trilith in it. The newest record
 //! format that a node knows does ([`Configuration::format`](crate::apply::Configuration::format)): release 0.3
 //! reports 13, release 0.2 reports none, and release 0.1 does not know the request.
+//!
+//! A node that is off cannot be asked. Its format is in its stored report about its VMs, which release 0.3 shows only
+//! through the list [`About::can`](crate::vms::api::About::can): see [`check_unasked`].
 
 use std::collections::BTreeMap;
 
 use trilith_types::names::{NodeId, NodeName};
 use trilith_types::version::Version;
 
-use super::View;
+use super::{Member, View};
 use crate::records::format::THIRTEENTH;
 
 /// The name of the oldest supported release.
 const RELEASE: &str = "0.3";
 /// The newest record format that [`RELEASE`] knows.
 const FORMAT: u16 = THIRTEENTH;
+/// The capability that the API of [`RELEASE`] lists only while no stored report of a node is from an older release.
+const CAPABILITY: &str = "copies";
 
 /// Nodes run a release from which there is no direct upgrade.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -64,6 +69,23 @@ pub fn check(view: &View, formats: &BTreeMap<Version, u16>) -> Result<(), TooOld
     }))
 }
 
+/// The nodes whose version is not in `formats`, because no node with that version has answered.
+pub fn unasked(view: &View, formats: &BTreeMap<Version, u16>) -> Vec<NodeName> {
+    let is_unasked = |member: &&Member| {
+        member.report.as_ref().is_some_and(|report| !formats.contains_key(&report.running))
+    };
+    view.nodes.values().filter(is_unasked).map(|member| member.name.clone()).collect()
+}
+
+/// Checks the [`unasked`] nodes by the capabilities that the API lists.
+///
+/// # Errors
+/// A stored report is from an older release. The API does not tell whose it is, so the error names all of `nodes`.
+pub fn check_unasked(nodes: Vec<NodeName>, capabilities: &[String]) -> Result<(), TooOld> {
+    let are_new_enough = nodes.is_empty() || capabilities.iter().any(|it| it == CAPABILITY);
+    if are_new_enough { Ok(()) } else { Err(TooOld { nodes }) }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -101,6 +123,22 @@ mod tests {
         assert!(check_with(12).is_err());
         assert_eq!(check_with(13), Ok(()));
         assert_eq!(check_with(NEWEST), Ok(()));
+    }
+
+    #[test]
+    fn old_node_that_is_off_and_alone_with_its_version_is_refused_by_its_stored_report() {
+        let mut view = view();
+        view.nodes.retain(|_, member| member.name.as_str() != "n2");
+        let formats = BTreeMap::from([(Version::number(2), THIRTEENTH)]);
+        assert_eq!(check(&view, &formats), Ok(()));
+
+        // The lists of release 0.3 with a stored report in format 8, and without one.
+        let beside_old = ["vms", "trash", "volumes"].map(str::to_owned);
+        let all_new = ["vms", "trash", "volumes", "timeouts", "copies"].map(str::to_owned);
+        let nodes = unasked(&view, &formats);
+        let refusal = check_unasked(nodes.clone(), &beside_old).unwrap_err().to_string();
+        assert!(refusal.starts_with("the release on n3 is older"), "{refusal}");
+        assert_eq!(check_unasked(nodes, &all_new), Ok(()));
     }
 
     #[test]
