@@ -1,6 +1,5 @@
 //! The services that the controller reaches itself: management controllers (BMCs) with Redfish, the UPS, DNS and Patroni.
 
-use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -70,7 +69,7 @@ fn serve<F: Future<Output = Answer> + Send + 'static>(
     answer: impl Fn(String, Value) -> F + Copy + Send + Sync + 'static,
 ) -> Stream {
     let (near, far) = duplex(4096);
-    let service = service_fn(move |request: Request<Incoming>| -> Boxed<Result<_, Infallible>> {
+    let service = service_fn(move |request: Request<Incoming>| -> Boxed<Result<_, !>> {
         Box::pin(async move {
             let line = format!("{} {}", request.method(), request.uri().path());
             let body = axum::body::to_bytes(Body::new(request.into_body()), 4096).await;

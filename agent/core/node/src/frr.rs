@@ -4,7 +4,6 @@
 //! reports problems: sessions that are not established, with the reason.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::fmt;
 use std::net::IpAddr;
 
@@ -96,9 +95,9 @@ impl Subject for Frr {
     type Desired = Desired;
     type Observed = Observed;
     /// This subject has no steps.
-    type Step = Infallible;
+    type Step = !;
 
-    fn plan(desired: &Desired, observed: &Observed) -> Plan<Infallible> {
+    fn plan(desired: &Desired, observed: &Observed) -> Plan<!> {
         let problems = match observed {
             Observed::Away(_) if desired.neighbors.is_empty() => Vec::new(),
             Observed::Away(reason) => {

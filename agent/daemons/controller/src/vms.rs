@@ -6,7 +6,6 @@
 //! continues. Only requests to move VMs are passed on to the rollout, which has priority ([`crate::rounds`]).
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -141,7 +140,7 @@ async fn session(
     (agent, leases, contact, ups): Followed<'_>,
     (requests, log, scope): (&watch::Sender<Option<Requests>>, &mut Log, &mut Scope),
     departures: &Departures,
-) -> Result<Infallible, StoreError> {
+) -> Result<!, StoreError> {
     let store = connect(settings, accounts).await?;
     let mut cache = scope.read(&store).await?;
     let mut node = Node::new(settings, accounts, departures.clone());

@@ -4,7 +4,6 @@
 //! only QEMUs, stopped daemons and the clock. They keep nothing across a restart, and store no history.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -110,7 +109,7 @@ async fn serve(monitor: Arc<Monitor>, stream: Stream) {
     let _ = talk.await;
 }
 
-async fn answer(monitor: Arc<Monitor>, request: Request<Incoming>) -> Result<Response, Infallible> {
+async fn answer(monitor: Arc<Monitor>, request: Request<Incoming>) -> Result<Response, !> {
     let (head, body) = request.into_parts();
     let body = trilith_http::body(body).await.unwrap_or_default();
     Ok(monitor.0.with(|data| match head.uri.path() {

@@ -2,7 +2,6 @@
 //! the decisions of [`trilith_protocol::drain`].
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
@@ -174,7 +173,7 @@ impl Drain {
         Ok(Pace::Calm)
     }
 
-    async fn follow(&mut self, pilot: &mut Pilot<'_>) -> Infallible {
+    async fn follow(&mut self, pilot: &mut Pilot<'_>) -> ! {
         loop {
             sleep(PERIOD).await;
             self.steer(pilot).await;

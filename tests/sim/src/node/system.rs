@@ -1,6 +1,5 @@
 //! The boot loader, the kernel's files, and the orderly shutdowns of systemd.
 
-use std::convert::Infallible;
 use std::future::pending;
 use std::sync::{Arc, OnceLock};
 
@@ -155,7 +154,7 @@ pub(super) fn has_upstream(node: NodeId) -> bool {
 }
 
 /// Keeps the gateway's entry in the ARP table up to date.
-async fn follow_gateway(server: &Server) -> Infallible {
+async fn follow_gateway(server: &Server) -> ! {
     let (world, node) = (world(), server.id);
     let upstream = world.config.nodes[&node].network(NetworkName::Upstream);
     let gateway = upstream.and_then(|it| it.addresses.iter().find_map(|it| it.gateway));

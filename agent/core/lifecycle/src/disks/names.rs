@@ -88,5 +88,5 @@ fn decoded(text: &str) -> String {
         bytes.extend(byte.map(|(byte, _)| byte));
     }
     bytes.extend_from_slice(rest.as_bytes());
-    String::from_utf8_lossy(&bytes).into_owned()
+    String::from_utf8_lossy_owned(bytes)
 }

@@ -56,10 +56,7 @@ fn text(value: &Value) -> Option<String> {
         Value::Array(parts) => {
             let bytes: Option<Vec<u8>> =
                 parts.iter().map(|part| u8::try_from(part.as_u64()?).ok()).collect();
-            bytes.map_or_else(
-                || parts.first().and_then(text),
-                |bytes| Some(String::from_utf8_lossy(&bytes).into_owned()),
-            )
+            bytes.map(String::from_utf8_lossy_owned).or_else(|| parts.first().and_then(text))
         }
         _ => None,
     }

@@ -77,7 +77,7 @@ impl<'a> Ipmi<'a> {
         if !output.status.success() {
             return Err(failed(&output.stderr));
         }
-        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+        Ok(String::from_utf8_lossy_owned(output.stdout))
     }
 }
 

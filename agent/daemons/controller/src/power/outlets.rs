@@ -80,7 +80,7 @@ async fn act(outlet: &OutletEntry, action: &str) -> Result<String, PowerError> {
         .with("SNMP_PERSISTENT_DIR", folder.path());
     let output = run(program, &input).await?;
     if output.status.success() || (action == "status" && output.status.code() == Some(OFF)) {
-        return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
+        return Ok(String::from_utf8_lossy_owned(output.stdout));
     }
     let errors = String::from_utf8_lossy(&output.stderr);
     if REFUSALS.iter().any(|it| errors.contains(it)) {

@@ -1,7 +1,6 @@
 //! The connection to the keeper of this node: its orders follow from the records, and its status is part of the report.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::io;
 use std::time::Duration;
 
@@ -194,7 +193,7 @@ async fn talk(
     orders: &mut Receiver<Option<Orders>>,
     ill: &mut Illness,
     status: &Sender<Status>,
-) -> io::Result<Infallible> {
+) -> io::Result<!> {
     let (from, mut to) = split(net::connect_unix(SOCKET).await?);
     let mut lines = BufReader::new(from).lines();
     orders.mark_changed();

@@ -214,7 +214,7 @@ async fn last_line(errors: Reader) -> String {
         last = line;
     }
     last.truncate(SAID);
-    String::from_utf8_lossy(&last).into_owned()
+    String::from_utf8_lossy_owned(last)
 }
 
 #[cfg(test)]

@@ -107,7 +107,7 @@ impl Connection {
         let mut line = Vec::new();
         self.0.read_until(b'\n', &mut line).await.map_err(|error| error.to_string())?;
         // The names of some devices are no UTF-8.
-        let text = line.ends_with(b"\n").then(|| String::from_utf8_lossy(&line).into_owned());
+        let text = line.ends_with(b"\n").then(|| String::from_utf8_lossy_owned(line));
         text.ok_or_else(|| "the answer is incomplete".to_owned())
     }
 
