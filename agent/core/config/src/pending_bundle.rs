@@ -94,6 +94,8 @@ fn header(node: NodeId, edition: Edition) -> Aad<String> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use pem_rfc7468::LineEnding;
     use ssh_key::PrivateKey;
     use ssh_key::private::Ed25519Keypair;
@@ -122,7 +124,7 @@ mod tests {
         assert_eq!(u16::from(pending.node), 1);
         assert_eq!(pending.edition, Bundle::parse(new.reveal()).unwrap().edition);
         assert_eq!(pending.open(&present).unwrap(), new);
-        assert!(matches!(pending.open(&bundle(2)), Err(PendingError::Open)));
+        assert_matches!(pending.open(&bundle(2)), Err(PendingError::Open));
     }
 
     #[test]
@@ -137,7 +139,7 @@ mod tests {
             PendingBundle { sealed: pending.sealed[..8].to_owned(), ..pending.clone() },
             PendingBundle { sealed: String::new(), ..pending },
         ] {
-            assert!(matches!(changed.open(&present), Err(PendingError::Open)), "{changed:?}");
+            assert_matches!(changed.open(&present), Err(PendingError::Open), "{changed:?}");
         }
     }
 }

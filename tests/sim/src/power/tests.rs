@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::time::Duration;
 
 use serde_json::json;
@@ -53,7 +54,7 @@ fn a_bmc_cuts_the_power_after_its_answer() {
         assert!(world().server(id(3)).is_up());
         sleep(Duration::from_secs(12)).await;
         assert!(!world().server(id(3)).is_up());
-        assert!(matches!(cuts()[..], [(node, _)] if node == id(3)));
+        assert_matches!(cuts()[..], [(node, _)] if node == id(3));
     });
 }
 

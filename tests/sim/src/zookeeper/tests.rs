@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::path::PathBuf;
 
 use tokio::time::{Instant, sleep, timeout};
@@ -166,7 +167,7 @@ fn session_of_a_stopped_process_expires_after_its_timeout() {
         assert!(entry("/lock").is_none());
         process.resume();
         sleep(SECOND).await;
-        assert!(matches!(store.sync("/").await, Err(StoreError::Client(Error::SessionExpired))));
+        assert_matches!(store.sync("/").await, Err(StoreError::Client(Error::SessionExpired)));
     });
 }
 
@@ -191,7 +192,7 @@ fn change_is_made_although_its_answer_is_lost() {
         create(&store, "/tree", false).await.unwrap();
         lose_answers(1.0);
         let lost = create(&store, "/tree/made", false).await;
-        assert!(matches!(lost, Err(StoreError::Client(Error::ConnectionLoss))));
+        assert_matches!(lost, Err(StoreError::Client(Error::ConnectionLoss)));
         lose_answers(0.0);
         let delete = Change::Delete { path: "/tree/made".into(), version: ANY };
         store.change(vec![delete]).await.unwrap();
@@ -228,7 +229,7 @@ fn cache_outlasts_a_server_that_falls_silent_during_a_read() {
         world().network.disturb(cut);
         let heal = async {
             let lost = store.session().get("/tree").await;
-            assert!(matches!(lost, Err(Error::Custom(_))), "{lost:?}");
+            assert_matches!(lost, Err(Error::Custom(_)));
             world().network.heal(cut);
         };
         let (changed, ()) = tokio::join!(cache.changed(), heal);

@@ -1,5 +1,7 @@
 //! The steps of a fence for node 4 of three coordinators and one hypervisor.
 
+use std::assert_matches;
+
 use trilith_types::names::Period;
 
 use super::*;
@@ -161,7 +163,7 @@ fn short_silences_are_no_reason_for_a_fence_and_do_not_add_up() {
     }
     cluster.patience.policy.fence_after = Period::seconds(5);
     cluster.miss(&[4]);
-    assert!(matches!(cluster.wait(0), Some(Step::Write(_))));
+    assert_matches!(cluster.wait(0), Some(Step::Write(_)));
 }
 
 #[test]
@@ -171,17 +173,17 @@ fn delay_of_a_node_that_is_long_gone_begins_when_a_vm_waits_for_it() {
     cluster.patience.count_only(&BTreeSet::new());
     assert_eq!(cluster.wait(54), None);
     cluster.patience.count_only(&[id(4)].into());
-    assert!(matches!(cluster.wait(1), Some(Step::Write(_))));
+    assert_matches!(cluster.wait(1), Some(Step::Write(_)));
 }
 
 #[test]
 fn server_that_is_off_is_fenced_at_once_and_stays_off() {
     let mut cluster = Cluster::missing();
     cluster.facts.off.insert(id(4), Device::Bmc);
-    assert!(matches!(
+    assert_matches!(
         cluster.wait(0),
         Some(Step::Write(Fence { power: Some(9), network: None, restart: false, .. }))
-    ));
+    );
     cluster.miss(&[]);
     assert_eq!(cluster.wait(0), None, "the BMC is wrong");
 }
@@ -288,13 +290,13 @@ fn time_ends_vms_with_devices_only_on_a_node_with_a_watchdog() {
     let mut cluster = Cluster::blocked();
     assert_eq!(cluster.wait(55), None);
     cluster.fence().watchdog = true;
-    assert!(matches!(cluster.next(), Some(Step::Write(fence)) if fence.has_ended_all()));
+    assert_matches!(cluster.next(), Some(Step::Write(fence)) if fence.has_ended_all());
     (cluster.fence().watchdog, cluster.fence().guard) = (false, Some(65_000));
     assert_eq!(cluster.wait(54), None);
-    assert!(matches!(cluster.wait(1), Some(Step::Write(fence)) if fence.has_ended_all()));
+    assert_matches!(cluster.wait(1), Some(Step::Write(fence)) if fence.has_ended_all());
     cluster.fences.clear();
     cluster.keeper(4).watchdog = true;
-    assert!(matches!(cluster.next(), Some(Step::Write(Fence { watchdog: true, .. }))));
+    assert_matches!(cluster.next(), Some(Step::Write(Fence { watchdog: true, .. })));
 }
 
 #[test]
@@ -305,5 +307,5 @@ fn fence_of_a_person_switches_the_server_off_for_good_and_blocks_its_addresses()
     cluster.fences.insert(id(4), fence);
     assert_eq!(cluster.next(), Some(Step::KeepOff));
     cluster.fence().unchecked = false;
-    assert!(matches!(cluster.next(), Some(Step::Write(fence)) if fence.addresses.len() == 1));
+    assert_matches!(cluster.next(), Some(Step::Write(fence)) if fence.addresses.len() == 1);
 }

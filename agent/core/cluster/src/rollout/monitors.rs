@@ -171,6 +171,8 @@ struct Dump {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn names() -> BTreeMap<NodeName, NodeId> {
@@ -219,11 +221,11 @@ mod tests {
 
     #[test]
     fn missing_refused_and_unreadable_answers_are_errors() {
-        assert!(matches!(read(Vec::new(), &names()), Err(AnswerError::Missing)));
+        assert_matches!(read(Vec::new(), &names()), Err(AnswerError::Missing));
         let refused = vec![Reply::Refusal("no".into())];
         assert_eq!(read(refused, &names()).unwrap_err().to_string(), "the monitors refuse: no");
         let odd = vec![Reply::Answer(json!([]))];
-        assert!(matches!(read(odd, &names()), Err(AnswerError::Form(_))));
+        assert_matches!(read(odd, &names()), Err(AnswerError::Form(_)));
     }
 
     #[test]

@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use super::*;
 use crate::bundle::sample as signed;
 use crate::secrets::Secret;
@@ -51,8 +53,8 @@ fn bundle_keeps_the_line_breaks_of_the_cluster_file() {
 fn unreadable_and_inconsistent_bundles_are_refused() {
     let refusal = |text: &str| Bundle::parse(text).unwrap_err().to_string();
     let good = secrets(HOMELAB, 1);
-    assert!(matches!(signed::bundle(id(9), HOMELAB, &good), Err(BundleError::NoSuchNode(_))));
-    assert!(matches!(signed::bundle(id(1), "version: 1", &good), Err(BundleError::BadConfig(_))));
+    assert_matches!(signed::bundle(id(9), HOMELAB, &good), Err(BundleError::NoSuchNode(_)));
+    assert_matches!(signed::bundle(id(1), "version: 1", &good), Err(BundleError::BadConfig(_)));
     assert_eq!(
         refusal("nonsense"),
         "the bundle cannot be read: unexpected content at line 1, column 1"
@@ -91,10 +93,10 @@ fn changed_bundle_is_refused() {
         // Signed by an authority that is not in the bundle.
         bundle_sign_by_another(body),
     ] {
-        assert!(matches!(refusal(&changed), BundleError::Changed), "{changed}");
+        assert_matches!(refusal(&changed), BundleError::Changed, "{changed}");
     }
     for unsigned in [body.to_owned(), format!("\n{text}"), format!("# signature: ?\n{body}")] {
-        assert!(matches!(refusal(&unsigned), BundleError::Unsigned), "{unsigned}");
+        assert_matches!(refusal(&unsigned), BundleError::Unsigned, "{unsigned}");
     }
     assert!(Bundle::parse(&format!("{line}\n{body}")).is_ok());
 }
@@ -293,5 +295,5 @@ fn only_the_authority_can_permit_a_reset() {
     let permitted = reset::permit(&text, &sample::AUTHORITY.key()).unwrap();
     assert_eq!(Bundle::parse(&permitted).unwrap(), Bundle { resets: true, ..plain });
     let forged = text.replacen("\nversion:", "\n# erase-node\nversion:", 1);
-    assert!(matches!(Bundle::parse(&forged), Err(BundleError::Changed)));
+    assert_matches!(Bundle::parse(&forged), Err(BundleError::Changed));
 }

@@ -1,5 +1,6 @@
 //! Golden verdicts, and the files of the health check.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -237,7 +238,7 @@ fn a_site_outage_does_not_count_as_trial_time() {
     };
     let verdict = |text: &str| evaluate(&before, &serde_yaml::from_str(text).unwrap());
     let (gone, back) = (verdict(&status(", silent: 'no answer'")), verdict(&status("")));
-    assert!(matches!(gone, Verdict::Inconclusive { .. }), "{gone:?}");
+    assert_matches!(gone, Verdict::Inconclusive { .. });
     assert_eq!(back, Verdict::Proven);
     let mut spent = Spent::new();
     spent.hear(at(60), &gone);

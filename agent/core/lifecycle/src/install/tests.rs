@@ -1,5 +1,7 @@
 //! Golden plans.
 
+use std::assert_matches;
+
 use super::*;
 
 #[test]
@@ -40,8 +42,8 @@ mod whose {
             "{whose}"
         );
         let foreign = other.replace(&bundle.secrets.ceph.fsid, "another");
-        assert!(matches!(Var::of(Some(&foreign), None, &bundle), Var::Foreign(_)));
-        assert!(matches!(Var::of(Some("?"), None, &bundle), Var::Unreadable(_)));
+        assert_matches!(Var::of(Some(&foreign), None, &bundle), Var::Foreign(_));
+        assert_matches!(Var::of(Some("?"), None, &bundle), Var::Unreadable(_));
     }
 
     #[test]

@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::fmt::Write as _;
 
 use super::*;
@@ -60,9 +61,9 @@ fn chunks_come_first_when_most_data_is_in_place() {
     let root = next.unwrap().root;
     let have = [root.deltas[0].base.root_hash.clone()];
     let first = |lacks| cheapest(&root, &have, lacks)[0];
-    assert!(matches!(first(None), Way::Delta(_)));
-    assert!(matches!(first(Some(40_000_000)), Way::Delta(_)));
-    assert!(matches!(first(Some(4096)), Way::Chunks(_, Some(4096))));
+    assert_matches!(first(None), Way::Delta(_));
+    assert_matches!(first(Some(40_000_000)), Way::Delta(_));
+    assert_matches!(first(Some(4096)), Way::Chunks(_, Some(4096)));
 }
 
 #[test]

@@ -48,6 +48,8 @@ pub fn parse(json: &[u8]) -> Monitor {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     /// Answer of Ceph 18.2.7, shortened.
@@ -63,6 +65,6 @@ mod tests {
         assert_eq!(parse(PEON.as_bytes()), expected);
         let probing = PEON.replace("peon", "probing").replace("[0,1]", "[]");
         assert_eq!(parse(probing.as_bytes()), Monitor::Out("probing".into()));
-        assert!(matches!(parse(b"{}"), Monitor::Away(_)));
+        assert_matches!(parse(b"{}"), Monitor::Away(_));
     }
 }

@@ -1,5 +1,7 @@
 //! Form, join or wait, for every combination of reports.
 
+use std::assert_matches;
+
 use super::*;
 
 fn id(number: u16) -> NodeId {
@@ -76,7 +78,7 @@ fn a_coordinator_waits_if_it_may_neither_form_nor_join() {
 
 #[test]
 fn a_coordinator_without_a_report_counts_as_not_answering() {
-    assert!(matches!(decide(&members(3), id(1), &others("e")), Decision::Wait(_)));
+    assert_matches!(decide(&members(3), id(1), &others("e")), Decision::Wait(_));
 }
 
 #[test]

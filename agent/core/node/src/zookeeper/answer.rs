@@ -41,6 +41,8 @@ pub fn ensemble(config: &str) -> BTreeSet<NodeId> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     /// Answer of ZooKeeper 3.9.3.
@@ -76,7 +78,7 @@ Node count: 5
         for odd in
             ["", "srvr is not executed because it is not in the whitelist.\n", "Zxid: 7\nMode: x\n"]
         {
-            assert!(matches!(parse(odd), Server::Away(_)), "{odd:?}");
+            assert_matches!(parse(odd), Server::Away(_), "{odd:?}");
         }
     }
 }

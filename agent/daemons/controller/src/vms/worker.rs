@@ -219,6 +219,8 @@ async fn last_line(errors: Reader) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     /// The first news of the jobs `a` and `b`, which have no patience, from a script in place of the program.
@@ -258,8 +260,8 @@ mod tests {
     #[tokio::test]
     async fn ceph_is_unreachable_only_if_the_program_has_not_connected() {
         let early = news("echo no monitors >&2; exit 69").await;
-        assert!(matches!(&early[1].1, Outcome::Unreachable(why) if why.contains("no monitors")));
+        assert_matches!(&early[1].1, Outcome::Unreachable(why) if why.contains("no monitors"));
         let late = news(r#"echo '"connected"'; exit 1"#).await;
-        assert!(matches!(late[1].1, Outcome::Delayed(_)));
+        assert_matches!(late[1].1, Outcome::Delayed(_));
     }
 }

@@ -1,5 +1,7 @@
 //! The way of the records into the copy, and back into a new ZooKeeper.
 
+use std::assert_matches;
+
 use super::*;
 
 fn at(kind: Kind, name: &str) -> Location {
@@ -70,7 +72,7 @@ fn many_records_return_in_several_transactions() {
 fn a_cluster_with_more_coordinators_removes_its_copy() {
     let step =
         |is_marked| next(State { is_wanted: false, is_marked, stored: None }, &Snapshot::default());
-    assert!(matches!(step(true), Ok(Some(Step::Remove(_)))));
+    assert_matches!(step(true), Ok(Some(Step::Remove(_))));
     assert_eq!(step(false), Ok(None));
 }
 

@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use serde_json::{Value, json};
 use trilith_types::vms::Spec;
 
@@ -94,7 +96,7 @@ fn record_gets_a_newer_format_only_when_all_nodes_know_it() {
     world.commit(&world.accept(new).unwrap());
     assert_eq!(world.records.all_vms()[0].format, 3);
     let newer = Vm { format: format::NEWEST + 1, ..vm() };
-    assert!(matches!(world.accept(newer), Err(Refusal::Unavailable(_))));
+    assert_matches!(world.accept(newer), Err(Refusal::Unavailable(_)));
 }
 
 #[test]
@@ -139,8 +141,8 @@ fn template_is_checked_saved_and_deleted() {
     };
     let mut world = World::new(8);
     let save = |spec| templates::save(world.cluster(), &template(spec));
-    assert!(matches!(save(json!({"memory": 1 << 30, "iso": "gone"})), Err(Refusal::Faults(_))));
-    assert!(matches!(save(json!({"memory": 1 << 30, "freeze": false})), Err(Refusal::Conflict(_))));
+    assert_matches!(save(json!({"memory": 1 << 30, "iso": "gone"})), Err(Refusal::Faults(_)));
+    assert_matches!(save(json!({"memory": 1 << 30, "freeze": false})), Err(Refusal::Conflict(_)));
     let saved = save(json!({"memory": 1 << 30})).unwrap();
     world.commit(&saved);
     world.commit(&templates::delete(&world.records, "small").unwrap());

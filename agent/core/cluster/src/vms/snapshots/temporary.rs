@@ -83,6 +83,8 @@ pub fn creation(vm: &Vm, view: &View) -> Option<Step> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::super::{done, failed};
     use super::*;
     use crate::vms::Origin;
@@ -108,7 +110,7 @@ mod tests {
         let again = repeated(&refused, &view(&clone)).unwrap();
         assert_eq!(creation(&clone, &view(&again)), None);
         assert_eq!(repeated(&done(&again), &view(&clone)), None);
-        assert!(matches!(creation(&clone, &view(&done(&again))), Some(Step::Create(_))));
+        assert_matches!(creation(&clone, &view(&done(&again))), Some(Step::Create(_)));
     }
 
     #[test]

@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use super::*;
 
 /// A superblock as `veritysetup format --salt=0102030405060708` writes it (cryptsetup 2.7).
@@ -46,12 +48,12 @@ fn a_changed_byte_is_seen_wherever_it_is() {
         let mut bad = good.clone();
         bad[at] ^= 1;
         let error = superblock.check(&mut bad.as_slice(), root).unwrap_err();
-        assert!(matches!(error, VerityError::Changed { .. }), "{at}: {error}");
+        assert_matches!(error, VerityError::Changed { .. }, "{at}: {error}");
     }
     let short = superblock.check(&mut &good[1..], root).unwrap_err();
-    assert!(matches!(short, VerityError::Read(_)), "{short}");
+    assert_matches!(short, VerityError::Read(_));
     let other = superblock.check(&mut good.as_slice(), "12").unwrap_err();
-    assert!(matches!(other, VerityError::RootHash(_)), "{other}");
+    assert_matches!(other, VerityError::RootHash(_));
 }
 
 #[test]

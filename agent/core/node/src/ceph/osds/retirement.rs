@@ -126,6 +126,8 @@ impl Observed {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     /// A node with OSD 1 on the disk A, whose metadata is on the disk M, and with OSD 7 on an unknown disk.
@@ -168,7 +170,7 @@ mod tests {
             |steps: Vec<Step>| steps.iter().filter(|it| matches!(it, Step::Keep(..))).count();
         assert_eq!(kept(cancel(&begun(Stage::Draining))), 3);
         let steps = cancel(&begun(Stage::Removed));
-        assert!(matches!(&steps[0], Step::Remove(it) if it.reuse && !it.retires), "{steps:?}");
+        assert_matches!(&steps[0], Step::Remove(it) if it.reuse && !it.retires);
         assert_eq!(kept(steps), 2);
     }
 }

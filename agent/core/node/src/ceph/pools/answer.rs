@@ -296,6 +296,8 @@ impl From<Status> for Cluster {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use serde_json::json;
 
     use super::*;
@@ -380,7 +382,7 @@ mod tests {
         replies[0] = Reply::Refusal("no".into());
         let error = cluster(&desired(), replies).unwrap_err();
         assert_eq!(error.to_string(), "the monitors refused `status`: no");
-        assert!(matches!(cluster(&desired(), Vec::new()), Err(ReplyError::Missing("status"))));
+        assert_matches!(cluster(&desired(), Vec::new()), Err(ReplyError::Missing("status")));
     }
 
     #[test]

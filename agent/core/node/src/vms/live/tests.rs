@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use serde_json::json;
 use trilith_types::subject::Subject as _;
 use trilith_types::vms::features::Features;
@@ -108,7 +110,7 @@ fn cpus_cards_and_volumes_are_added_and_only_cards_and_volumes_are_removed() {
     large.spec.nics[0].mac = Some(MacAddr([0x52, 0x54, 0, 0, 0, 7]));
     assert_eq!(changes(&large, &large), []);
     let shrunk = changes(&large, &small);
-    assert!(matches!(&shrunk[1], Edit::Detach { mark, .. } if mark == "52:54:00:00:00:07"));
+    assert_matches!(&shrunk[1], Edit::Detach { mark, .. } if mark == "52:54:00:00:00:07");
 }
 
 #[test]
@@ -177,7 +179,7 @@ fn a_vm_is_thawed_while_it_moves() {
     let seen = json!({id().as_str(): {"start": 1, "state": "running", "live": live}});
     let observed = serde_json::from_value(json!({"domains": seen, "starts": seen})).unwrap();
     let steps = Vms::plan(&Desired::default(), &observed).steps;
-    assert!(matches!(steps[..], [Step::Change(_, Action::Thaw, _)]), "{steps:?}");
+    assert_matches!(steps[..], [Step::Change(_, Action::Thaw, _)]);
 }
 
 #[test]
@@ -353,7 +355,7 @@ fn each_cd_drive_changes_only_its_own_medium() {
     let both = "iso: a, hardware: {second_iso: b}";
     for (to, drive) in [("iso: a", "'sdzy'"), ("hardware: {second_iso: b}", "'sdzz'")] {
         let edits = differences(both, to);
-        assert!(matches!(&edits[..], [Edit::Medium(it)] if it.contains(drive)), "{edits:#?}");
+        assert_matches!(&edits[..], [Edit::Medium(it)] if it.contains(drive));
     }
 }
 

@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use serde_json::{from_value, json};
 use trilith_types::vms::Power;
 
@@ -36,8 +38,8 @@ fn new_vms_need_free_names_and_room_that_nobody_else_has_taken() {
         let new = format!("00000000-0000-4000-8000-{gib:012}").try_into().unwrap();
         create::draft(world.cluster(), &request, None, &[new], ("alice", 7))
     };
-    assert!(matches!(create("web01", 1), Err(Refusal::Taken(faults)) if faults.len() == 1));
-    assert!(matches!(create("web02", 9), Err(Refusal::Conflict(_))));
+    assert_matches!(create("web01", 1), Err(Refusal::Taken(faults)) if faults.len() == 1);
+    assert_matches!(create("web02", 9), Err(Refusal::Conflict(_)));
     let [first, second] =
         [("web02", 1), ("web03", 2)].map(|(name, gib)| written(&world, create(name, gib).unwrap()));
     let after = world.records.after(&first).unwrap();

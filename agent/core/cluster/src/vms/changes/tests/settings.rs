@@ -1,5 +1,7 @@
 //! Revisions, protection and released memory.
 
+use std::assert_matches;
+
 use proptest::prelude::*;
 use serde_json::{Value, from_value, json};
 use trilith_protocol::volumes::Command;
@@ -123,7 +125,7 @@ fn a_request_cannot_choose_the_volume_of_a_disk() {
         ["{size: 512, number: 1}", "{size: 512, copy: 1}", "{size: 512}, {size: 512, number: 5}"]
     {
         let result = described(off("disks: [{size: 512}]"), &format!("disks: [{disks}]"));
-        assert!(matches!(result, Err(Refusal::Faults(_))), "{disks}");
+        assert_matches!(result, Err(Refusal::Faults(_)), "{disks}");
     }
 }
 
@@ -256,7 +258,7 @@ fn of_two_starts_for_the_last_memory_only_one_passes() {
     let [first, second] = [0, 1].map(|at| patch(&world, at, json!({"power": "on"})).unwrap());
     world.commit(&first);
     assert!(world.records.after(&second).is_none());
-    assert!(matches!(patch(&world, 1, json!({"power": "on"})), Err(Refusal::Conflict(_))));
+    assert_matches!(patch(&world, 1, json!({"power": "on"})), Err(Refusal::Conflict(_)));
 }
 
 /// A request for a VM with 5 GiB: each node has room for one.

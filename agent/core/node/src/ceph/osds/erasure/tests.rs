@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use serde_json::json;
 use trilith_lifecycle::boot::VAR_TYPE;
 use trilith_lifecycle::slots::Part;
@@ -70,12 +72,12 @@ fn a_disk_with_other_content_is_not_erased() {
         partitioned(&[(VAR_TYPE, "a", Vec::new())]),
         partitioned(&[(OSD, "a", plain(REMOVED)), (OSD, "b", luks(IN_USE))]),
     ] {
-        assert!(matches!(planned(&content), Err(Hindrance::Fail(_))), "{content:?}");
+        assert_matches!(planned(&content), Err(Hindrance::Fail(_)), "{content:?}");
     }
     let metadata = partitioned(&[(FREE, "a", Vec::new()), (METADATA, IN_USE, Vec::new())]);
     assert_eq!(planned(&metadata), Err(Hindrance::Wait("waits until OSD 4 is removed".into())));
     let foreign = partitioned(&[(METADATA, "another", Vec::new())]);
-    assert!(matches!(planned(&foreign), Err(Hindrance::Wait(_))));
+    assert_matches!(planned(&foreign), Err(Hindrance::Wait(_)));
 }
 
 #[test]
