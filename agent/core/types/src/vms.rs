@@ -4,34 +4,33 @@
 //! other releases, which skip unknown fields; the API refuses them in requests.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
-use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::names::{
-    ImageName, LabelKey, LabelValue, MacAddr, NetName, NodeName, VmId, VmName, VolumeId, VolumeName,
-};
-use crate::vms::hardware::Sriov;
-pub use disk::Disk;
-use features::Features;
-use hardware::{CardModel, Hardware, Unfiltered};
-use live::{Control, Live};
+use crate::names::{ImageName, LabelKey, LabelValue, NodeName, VolumeId, VolumeName};
+use hardware::{FIRST_REVISION, Hardware, Os, Sriov, WINDOWS_SHUTDOWN_TIMEOUT};
 use share::ShareSpec;
 use startup::Startup;
+
+pub use disk::Disk;
+pub use nic::{CARD_PREFIX, Nic, UPSTREAM};
+pub use orders::{Inquiry, ORDERS, Order, Orders};
+pub use seen::{Ended, RunState, Seen};
+pub use sockets::{CONSOLES, console, screen};
 
 mod disk; // a disk of a VM
 pub mod features; // features of CPUs
 pub mod hardware; // buses, models of cards, the board
 pub mod identity; // what the copy of a VM must not keep
 pub mod live; // requests to a running VM, and its answers
+mod nic; // a network card of a VM
+mod orders; // the VMs that a node should run
+mod seen; // the state of a VM on its node
 pub mod share; // storage that a gateway serves
+mod sockets; // consoles and screens
 pub mod startup; // the order in which VMs start
 pub mod volumes; // the names of volumes in Ceph
-
-/// The file in which `trilith-controller` writes the [`Orders`] for the agent of its node, in JSON.
-pub const ORDERS: &str = "/run/trilith-controller/vms.json";
 
 /// Smallest memory of a VM in bytes.
 pub const LEAST_MEMORY: u64 = 1 << 20;
@@ -158,14 +157,14 @@ impl Spec {
     /// Seconds that its OS has for a shutdown.
     pub fn shutdown_seconds(&self) -> u64 {
         self.shutdown_timeout.unwrap_or(match self.hardware.os {
-            hardware::Os::Windows => hardware::WINDOWS_SHUTDOWN_TIMEOUT,
-            hardware::Os::Other => SHUTDOWN_TIMEOUT,
+            Os::Windows => WINDOWS_SHUTDOWN_TIMEOUT,
+            Os::Other => SHUTDOWN_TIMEOUT,
         })
     }
 
     /// The revision of the hardware of a VM on record.
     pub fn revision(&self) -> u8 {
-        self.hardware.revision.max(hardware::FIRST_REVISION)
+        self.hardware.revision.max(FIRST_REVISION)
     }
 
     /// Whether both descriptions give the same definition for libvirt.
@@ -285,67 +284,6 @@ pub struct Attached {
     pub leaving: bool,
 }
 
-/// A network card of a VM.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Nic {
-    /// The name of a network of VMs; or `upstream`, where the VM is a neighbour of the nodes, and nothing filters it.
-    pub network: String,
-    /// Its security groups; empty: all connections pass.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    #[schema(value_type = Vec<String>)]
-    pub groups: BTreeSet<NetName>,
-    /// The addresses that it must get, at most one of each family. In other subnets it gets the lowest free one.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schema(value_type = Vec<String>)]
-    pub addresses: Vec<IpAddr>,
-    /// How it gets a virtual function of the trunk of its network; missing: it is a port of a bridge.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub sriov: Option<Sriov>,
-    /// Its Ethernet address, which must be unicast; missing: it follows from the ID of the VM.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<String>)]
-    pub mac: Option<MacAddr>,
-    /// Its model.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub model: CardModel,
-    /// Makes it the port of a router. Only admins may give one, and only in a bridged network.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub unfiltered: Option<Unfiltered>,
-    /// Whether its cable is unplugged.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub down: bool,
-    /// The most bytes per second in each direction, in a network of VMs; 0: no limit.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub rate: u64,
-    /// Whether it gets no connections from the load balancers of its groups. A copy of a VM begins so.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub no_balancer: bool,
-}
-
-impl Nic {
-    /// A card in a network, without groups and without given addresses.
-    pub fn new(network: impl Into<String>) -> Self {
-        Self {
-            network: network.into(),
-            groups: BTreeSet::new(),
-            addresses: Vec::new(),
-            sriov: None,
-            mac: None,
-            model: CardModel::default(),
-            unfiltered: None,
-            down: false,
-            rate: 0,
-            no_balancer: false,
-        }
-    }
-}
-
-/// The first byte of the Ethernet addresses that follow from the ID of a VM. Releases before format 12 know no others.
-pub const CARD_PREFIX: u8 = 0x52;
-
-/// The name by which a card is connected to the upstream network of the nodes.
-pub const UPSTREAM: &str = "upstream";
-
 /// Firmware of a VM.
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema,
@@ -399,150 +337,4 @@ pub enum Power {
     Off,
     /// It ends at once, like a server that loses its power.
     Cut,
-}
-
-/// The VMs that a node should run, for its agent. Only an agent starts QEMU, and only for an order with its own boot ID.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Orders {
-    /// The kernel's ID of the boot of this node that the orders are for.
-    pub boot: String,
-    /// The VMs whose place is this node.
-    pub vms: BTreeMap<VmId, Order>,
-    /// The CPU features of this node that VMs start without, because other nodes lack them.
-    #[serde(default, skip_serializing_if = "Features::is_empty")]
-    pub hidden: Features,
-    /// The VMs whose state on this node the controller asks for.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub inquiries: BTreeMap<VmId, Inquiry>,
-    /// The starts whose QEMU on this node must end: they are over, or have stayed on another node.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub outdated: BTreeMap<VmId, u64>,
-    /// Whether the node shuts down: a start that has not begun is reported as stopped.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub is_closed: bool,
-}
-
-/// The request to report a VM from a new observation, even if the node does not have it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Inquiry {
-    /// The number of its start.
-    pub start: u64,
-    /// The value for [`Live::answered`].
-    pub number: i64,
-}
-
-/// A VM that a node should run.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Order {
-    /// Its name.
-    pub name: VmName,
-    /// The number of this start. Each start of the VM has a higher number than the one before, on any node. An agent
-    /// starts each number at most once, so a VM that has ended stays off until the controller decides otherwise.
-    pub start: u64,
-    /// What it should do.
-    pub power: Power,
-    /// Its description.
-    pub spec: Spec,
-    /// The volumes that it should have.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub attached: Vec<Attached>,
-    /// Requests to the running VM.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub control: Control,
-    /// The snapshot that waits until the file systems of the VM are frozen.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub freeze: Option<String>,
-    /// The disk that moves to another pool.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub mirror: Option<live::MirrorOrder>,
-}
-
-/// A VM as its node sees it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Seen {
-    /// The number of the start that this is about.
-    pub start: u64,
-    /// Its state.
-    #[serde(flatten)]
-    pub state: RunState,
-    /// Details while it runs.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub live: Live,
-}
-
-impl Seen {
-    /// The state of a start, without details.
-    pub fn new(start: u64, state: RunState) -> Self {
-        Self { start, state, live: Live::default() }
-    }
-}
-
-/// State of a VM on a node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(tag = "state", rename_all = "lowercase")]
-pub enum RunState {
-    /// QEMU runs, and so does the VM unless a person has suspended it.
-    Running,
-    /// QEMU runs, and the VM is paused: it arrives from another node, or waits after an error.
-    Paused,
-    /// QEMU has ended.
-    Ended {
-        /// The reason.
-        why: Ended,
-    },
-    /// QEMU could not start.
-    Failed {
-        /// The error.
-        error: String,
-    },
-}
-
-impl RunState {
-    /// Whether there is a QEMU.
-    pub fn has_qemu(&self) -> bool {
-        matches!(self, Self::Running | Self::Paused)
-    }
-}
-
-/// Why QEMU has ended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
-pub enum Ended {
-    /// The OS in the VM has shut it down.
-    Shutdown,
-    /// The node has ended it, as requested.
-    Stopped,
-    /// QEMU or the VM has crashed.
-    Crashed,
-    /// The VM has moved to another node.
-    Moved,
-    /// A reason that this release does not know.
-    #[serde(other)]
-    Unknown,
-}
-
-impl fmt::Display for Ended {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Shutdown => "its OS has shut down",
-            Self::Stopped => "it was stopped",
-            Self::Crashed => "it has crashed",
-            Self::Moved => "it has moved to another node",
-            Self::Unknown => "it has ended",
-        })
-    }
-}
-
-/// The folder of the sockets with the serial consoles of this node's VMs. The API may open them.
-pub const CONSOLES: &str = "/run/trilith-vms";
-
-/// The socket with the serial console of a VM, on its node. All are in one folder, because libvirt creates the socket and
-/// no folder on a node to which the VM moves.
-pub fn console(vm: &VmId) -> String {
-    format!("{CONSOLES}/{vm}.sock")
-}
-
-/// The socket with the screen of a VM (VNC), on its node.
-pub fn screen(vm: &VmId) -> String {
-    format!("{CONSOLES}/{vm}.vnc")
 }
