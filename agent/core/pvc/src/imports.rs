@@ -17,8 +17,6 @@ use utoipa::ToSchema;
 pub mod changes; // the transactions of an import
 pub mod firmware; // UEFI variables and TPMs
 
-/// The path of all imports in the API.
-pub const PATH: &str = "/v1/imports";
 /// Maximum length of the sender's names, in bytes.
 const LONGEST_NAME: usize = 255;
 
@@ -177,10 +175,5 @@ impl Import {
             (Some(Empty | Writing | Written), _) => "lacks data",
         };
         Err(BadValue(format!("disk {} of {} {why}: send the VM again", disk + 1, self.name)))
-    }
-
-    /// The path in the API of a disk, counted from 0.
-    pub fn disk_path(&self, disk: usize) -> String {
-        format!("{PATH}/{}/rounds/{}/disks/{}", self.name, self.round_id, disk + 1)
     }
 }

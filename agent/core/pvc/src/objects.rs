@@ -10,8 +10,6 @@ use trilith_types::names::{ImageName, TemplateName, VolumeId};
 use trilith_types::vms::{Disk, Spec};
 use utoipa::ToSchema;
 
-/// The path of the objects in the API.
-pub const PATH: &str = "/v1/pvc-objects";
 /// Maximum of objects.
 const MOST: usize = 500;
 /// The largest record in bytes: a pool with 1,600 volumes.

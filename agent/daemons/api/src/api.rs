@@ -105,7 +105,7 @@ impl Api {
     }
 
     /// A VM with its present state.
-    pub(crate) fn view(&self, records: &Records, vm: &Versioned<Vm>) -> VmView {
+    pub(crate) fn view(&self, records: &Snapshot, vm: &Versioned<Vm>) -> VmView {
         let mut view = self.own_view(records, vm);
         if records.space.pauses(&vm.value) {
             view.problem.get_or_insert_with(|| PAUSED.to_owned());
@@ -114,7 +114,7 @@ impl Api {
     }
 
     /// Like [`Self::view`], without the problem of a full pool, which the status shows once for all VMs.
-    pub(crate) fn own_view(&self, records: &Records, vm: &Versioned<Vm>) -> VmView {
+    pub(crate) fn own_view(&self, records: &Snapshot, vm: &Versioned<Vm>) -> VmView {
         let mut view = VmView::new(&vm.value, revision(vm), self.nodes(records));
         let restores = vm.value.rolls_back() || vm.value.copied_snapshot().is_some();
         view.rollback = records.rollbacks.get(&view.id).copied().filter(|_| restores);
@@ -153,7 +153,7 @@ impl Api {
     }
 
     /// The nodes with their reports.
-    pub(crate) fn nodes<'a>(&'a self, records: &'a Records) -> Nodes<'a> {
+    pub(crate) fn nodes<'a>(&'a self, records: &'a Snapshot) -> Nodes<'a> {
         self.cluster(records).nodes()
     }
 

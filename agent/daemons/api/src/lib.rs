@@ -20,7 +20,7 @@ mod peers; // connections with peer clusters
 mod permits; // limits for concurrent work
 mod pools; // the space in Ceph
 mod programs; // trilith-rbd and qemu-img
-mod pvc; // PVC's API, as an adapter
+mod pvc; // serves the adapter for PVC's API
 mod quotas; // limits for each operator and token
 mod records; // the records of VMs in ZooKeeper
 mod replicas; // replicates VMs to peers, and from them

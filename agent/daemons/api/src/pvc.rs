@@ -1,75 +1,54 @@
-//! PVC's API (`/api/v1`), as an adapter for its clients and for clusters that send their VMs.
-//!
-//! The adapter reads only data that every role may read. Each change is a request to [`crate::routes`] with
-//! the identity of the client, so roles, checks and the log are the same. Its own URLs are never logged: PVC's clients put the
-//! keys of other clusters there.
+//! Serves PVC's API: identifies its clients, and is the [`Backend`] of the adapter in `trilith-api-pvc`.
 
-use std::pin::Pin;
+use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::extract::{Request, State};
-use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
-use axum::{Extension, Json, Router};
-use serde_json::{Value, json};
+use axum::{BoxError, Extension, Router};
+use futures_util::future::BoxFuture;
+use hyper::service::Service as _;
+use hyper_util::service::TowerToHyperService;
+use serde_json::Value;
+use tokio::time::timeout;
+use trilith_api_pvc::{self as adapter, Adapter, Backend};
+use trilith_cluster::access::Role;
+use trilith_cluster::records::{Snapshot, Versioned};
+use trilith_cluster::vms::Vm;
+use trilith_cluster::vms::api::{VmView, check};
+use trilith_cluster::vms::volume::VolumeState;
+use trilith_node::render::api::settings::Settings;
+use trilith_protocol::volumes::Command;
 pub(crate) use trilith_types::pvc::PORT;
+use trilith_types::vms::Spec;
 
-use crate::access;
 use crate::api::Shared;
 use crate::call::Call;
 use crate::door::Client;
 use crate::failure::Failure;
+use crate::programs::{self, ProgramError};
+use crate::records::{self, ChangeError, Handle, Records};
+use crate::routes::vms::edit::settled;
 use crate::transfer::patient::patient;
-use ask::Ask;
+use crate::{access, pools};
 
-mod acl; // the rules of networks
-mod ask; // a request, and the requests that carry it out
-mod ceph; // pools, OSDs, and the state of Ceph
-mod cluster; // status, faults and tasks
-mod metrics; // the status for Prometheus
-mod networks; // networks and their addresses
-mod nodes; // nodes, the primary, and drains
-mod objects; // the objects that exist only for these clients
-mod others; // the better ways for routes that are not offered
-mod parts; // the templates and scripts from which profiles are made
-mod pools; // further names of pools
-mod profiles; // templates as profiles of the provisioner
-mod receive; // VMs that a PVC cluster sends
-mod snapshots; // snapshots of single volumes
-mod vms; // VMs
-mod volumes; // volumes and the disks of VMs
+/// The time between two checks that the removal of a volume still makes progress.
+const PERIOD: Duration = Duration::from_mins(10);
 
-/// The beginning of all paths.
-const BASE: &str = "/api/v1";
-/// The release of PVC whose API this is. A sending cluster compares it.
-const VERSION: &str = "1.0.3";
-
-/// The JSON of an answer. With the field `task_id`, its status is 202. The field `metrics` is sent as plain text.
-type Answer = Result<Value, Failure>;
-type Work = Pin<Box<dyn Future<Output = Answer> + Send>>;
-
-/// A route with the function that answers it.
-struct Route {
-    /// The method and the path, in which `*` stands for a name.
-    pattern: &'static str,
-    /// The names of all arguments. Those of booleans end with `?`, and those of lists with `+`.
-    arguments: &'static str,
-    run: Box<dyn Fn(Ask) -> Work + Send + Sync>,
-}
-
-/// The state of the adapter.
-struct Adapter {
+/// The data that all requests share.
+struct Server {
     api: Shared,
     /// The routes of Trilith's own API.
     own: Router,
-    table: Vec<Route>,
+    adapter: Adapter,
 }
 
-fn route<F>(pattern: &'static str, arguments: &'static str, run: fn(Ask) -> F) -> Route
-where
-    F: Future<Output = Answer> + Send + 'static,
-{
-    Route { pattern, arguments, run: Box::new(move |ask| Box::pin(run(ask))) }
+/// Trilith's own API for one identified client.
+struct ClientBackend {
+    api: Shared,
+    own: Router,
+    client: Client,
 }
 
 /// The routes of the adapter; `None`: this node does not offer them. `own`: the routes of Trilith's API.
@@ -77,98 +56,172 @@ pub(crate) fn routes(api: Shared, own: Router) -> Option<Router> {
     if api.settings.pvc.clients.is_empty() || !api.is_coordinator() {
         return None;
     }
-    let parts = [
-        acl::routes,
-        ceph::routes,
-        cluster::routes,
-        networks::routes,
-        nodes::routes,
-        parts::routes,
-        pools::routes,
-        profiles::routes,
-        receive::routes,
-        snapshots::routes,
-        vms::routes,
-        volumes::routes,
-    ];
-    let table = parts.into_iter().flat_map(|part| part()).collect();
-    Some(Router::new().fallback(serve).with_state(Arc::new(Adapter { api, own, table })))
+    let server = Server { api, own, adapter: Adapter::default() };
+    Some(Router::new().fallback(serve).with_state(Arc::new(server)))
 }
 
 async fn serve(
-    State(adapter): State<Arc<Adapter>>,
+    State(server): State<Arc<Server>>,
     Extension(mut client): Extension<Client>,
     request: Request,
 ) -> Response {
-    adapter.api.records.wake().await;
+    server.api.records.wake().await;
     let key = request.headers().get("x-api-key").and_then(|key| key.to_str().ok());
-    if let Err(refusal) = access::by_key(&adapter.api, &mut client, key.unwrap_or_default()) {
-        return access::last(refused(&refusal));
+    if let Err(refusal) = access::by_key(&server.api, &mut client, key.unwrap_or_default()) {
+        return access::last(translate(refusal).into_response());
     }
-    match Call::finish(answer(adapter, client, request.map(patient))).await {
-        Ok(answer) => match answer["task_id"].as_str().map(|id| format!("{BASE}/tasks/{id}")) {
-            Some(task) => {
-                (StatusCode::ACCEPTED, [("location", task)], Json(answer)).into_response()
-            }
-            None if answer["metrics"].is_string() => (
-                [("content-type", "text/plain; version=0.0.4")],
-                ceph::text(&answer["metrics"]).to_owned(),
-            )
-                .into_response(),
-            None => Json(answer).into_response(),
-        },
-        Err(failure) => refused(&failure),
-    }
+    let backend = ClientBackend { api: Arc::clone(&server.api), own: server.own.clone(), client };
+    let request = request.map(patient);
+    let work = async move { Ok(server.adapter.serve(Box::new(backend), request).await) };
+    Call::finish(work).await.unwrap_or_else(|failure| translate(failure).into_response())
 }
 
-async fn answer(adapter: Arc<Adapter>, client: Client, request: Request) -> Answer {
-    let path = request.uri().path().strip_prefix(BASE).map(|path| path.trim_matches('/'));
-    let path = path.ok_or_else(|| Failure::missing("path", request.uri().path()))?;
-    let line = format!("{} /{path}", request.method());
-    let found = adapter.table.iter().find_map(|it| Some((it, names_in(&line, it.pattern)?)));
-    let (route, names) = found.ok_or_else(|| others::refusal(path))?;
-    (route.run)(Ask::new(Arc::clone(&adapter), client, names, route.arguments, request).await?)
-        .await
-}
-
-/// The names that a request has for each `*`; `None`: it does not match the pattern.
-fn names_in(line: &str, pattern: &str) -> Option<Vec<String>> {
-    let pairs = || line.split('/').zip(pattern.split('/'));
-    let fits = line.split('/').count() == pattern.split('/').count()
-        && pairs().all(|(it, want)| want == "*" || it == want);
-    fits.then(|| pairs().filter(|(_, want)| *want == "*").map(|(it, _)| it.to_owned()).collect())
-}
-
-fn refused(failure: &Failure) -> Response {
-    let body = Json(message(failure));
+/// A failure in the form for PVC's clients, whose message includes the wrong values.
+fn translate(failure: impl Into<Failure>) -> adapter::Failure {
+    let failure: Failure = failure.into();
     match failure {
-        Failure::Refused { status, .. } => (*status, body).into_response(),
-        Failure::Elsewhere(url) => {
-            (StatusCode::TEMPORARY_REDIRECT, [("location", url)], body).into_response()
+        Failure::Refused { status, .. } => {
+            adapter::Failure::Refused { status, message: failure.to_string() }
+        }
+        Failure::Elsewhere(url) => adapter::Failure::Elsewhere(url),
+    }
+}
+
+impl Backend for ClientBackend {
+    fn settings(&self) -> &Settings {
+        &self.api.settings
+    }
+
+    fn client_address(&self) -> IpAddr {
+        self.client.from
+    }
+
+    fn require_role(&self, least: Role) -> Result<(), adapter::Failure> {
+        self.client.may(Some(least)).map_err(translate)
+    }
+
+    fn send(&self, mut request: Request) -> BoxFuture<'_, Response> {
+        request.extensions_mut().insert(self.client.clone());
+        Box::pin(async move {
+            let Ok(answer) = TowerToHyperService::new(self.own.clone()).call(request).await;
+            answer
+        })
+    }
+
+    fn collision(&self) -> adapter::Failure {
+        translate(ChangeError::Changed)
+    }
+
+    fn records(&self) -> Result<adapter::Records, adapter::Failure> {
+        let records = self.api.records().map_err(translate)?;
+        // The copies share their tables with the originals.
+        Ok(adapter::Records {
+            snapshot: records.snapshot.clone(),
+            imports: records.imports.clone(),
+            pvc: records.pvc.clone(),
+        })
+    }
+
+    fn view(&self, records: &Snapshot, vm: &Versioned<Vm>) -> VmView {
+        self.api.view(records, vm)
+    }
+
+    fn require_format(&self, records: &Snapshot, format: u16) -> Result<(), adapter::Failure> {
+        self.api.cluster(records).require(format).map_err(translate)
+    }
+
+    fn check_change(
+        &self,
+        records: &Snapshot,
+        old: &Spec,
+        new: &Spec,
+    ) -> Result<(), adapter::Failure> {
+        self.api.cluster(records).check(|known| check::change(old, new, known)).map_err(translate)
+    }
+
+    fn wait_until_settled<'a>(&'a self, vm: &'a str) -> BoxFuture<'a, ()> {
+        Box::pin(settled(&self.api, vm))
+    }
+
+    fn wait_until_removed<'a>(
+        &'a self,
+        volume: &'a str,
+    ) -> BoxFuture<'a, Result<(), adapter::Failure>> {
+        Box::pin(async move { removed(&self.api.records, volume).await.map_err(translate) })
+    }
+
+    fn ask_monitors<'a>(&'a self, command: &'a str) -> BoxFuture<'a, Result<Value, BoxError>> {
+        Box::pin(async move { programs::monitors(command).await.map_err(BoxError::from) })
+    }
+
+    fn read_space(&self) -> BoxFuture<'_, Result<Value, BoxError>> {
+        Box::pin(async { pools::space().await.map_err(BoxError::from) })
+    }
+
+    fn ask_volumes<'a>(
+        &'a self,
+        questions: &'a [Command],
+        limit: Duration,
+    ) -> BoxFuture<'a, Result<Vec<Value>, BoxError>> {
+        Box::pin(async move {
+            let answers = timeout(limit, programs::volumes(questions)).await;
+            answers.unwrap_or(Err(ProgramError::Late(limit))).map_err(BoxError::from)
+        })
+    }
+}
+
+/// Waits for the removal of a volume. The controller records a problem if it fails or makes no progress.
+async fn removed(records: &Handle, name: &str) -> Result<(), Failure> {
+    let is_gone = |state: &records::State| {
+        state.as_ref().is_ok_and(|it| {
+            it.volumes.get(name).is_none_or(|it| it.value.state() != VolumeState::Deleting)
+        })
+    };
+    let advances = |it: &Records| {
+        it.has_controller && it.volumes.get(name).is_some_and(|it| it.value.problem.is_none())
+    };
+    loop {
+        records.wait(PERIOD, is_gone).await;
+        let state = records.state();
+        if is_gone(&state) {
+            return Ok(());
+        }
+        if !state.as_deref().is_ok_and(advances) {
+            return Err(Failure::conflict(format!(
+                "the volume {name} is not removed yet: see `trilith volume list`"
+            )));
         }
     }
 }
 
-/// An answer with a text for people.
-fn message(text: impl std::fmt::Display) -> Value {
-    json!({"message": text.to_string()})
-}
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use trilith_cluster::vms::PURGED;
+    use trilith_cluster::vms::volume::Volume;
 
-/// An answer that also names the parts of the request that have no effect here.
-fn partly(text: &str, left_out: &[String]) -> Value {
-    if left_out.is_empty() {
-        return message(text);
+    use super::*;
+
+    fn removing(problem: Option<&str>) -> Records {
+        let value: Volume = serde_json::from_value(json!({
+            "format": 1, "id": "0d0d7e3e-6b0e-4d7b-9b43-8c2e54f8a9c2", "name": "data",
+            "size": 1 << 30, "pool": "machines", "complete": true, "created": 7, "creator": "admin",
+            "kept_until": PURGED, "problem": problem,
+        }))
+        .unwrap();
+        let volumes = [("data".to_owned(), Versioned { value, version: 1, created: 1 })].into();
+        Snapshot { volumes, has_controller: true, ..Snapshot::default() }.into()
     }
-    message(format!(
-        "{text} Not applied, because Trilith has no such setting: {}.",
-        left_out.join(", ")
-    ))
-}
 
-/// The refusal of something that the adapter does not offer.
-fn instead(way: &str) -> Failure {
-    Failure::new(
-        StatusCode::NOT_IMPLEMENTED,
-        format!("Trilith does not offer this through PVC's API: {way}"),
-    )
+    #[tokio::test(start_paused = true)]
+    async fn a_removal_is_awaited_as_long_as_it_has_no_problem() {
+        use futures_util::FutureExt as _;
+        for problem in [None, Some("Ceph does not answer")] {
+            let (sender, records) = Handle::changing(removing(problem));
+            let later = tokio::time::sleep(Duration::from_hours(5));
+            let remove = later.map(|()| sender.send(Ok(Arc::default())).unwrap());
+            let (done, ()) = tokio::join!(removed(&records, "data"), remove);
+            assert_eq!(done.is_ok(), problem.is_none());
+        }
+    }
 }

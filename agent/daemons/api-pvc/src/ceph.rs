@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use trilith_cluster::vms::pools::PoolList;
+use trilith_endpoints as endpoints;
 use trilith_node::diagnosis::table;
 use trilith_types::names::size;
 use trilith_types::vms::volumes::POOL;
@@ -11,7 +12,6 @@ use trilith_types::vms::volumes::POOL;
 use super::pools::added;
 use super::{Answer, Ask, Route, route, volumes};
 use crate::failure::Failure;
-use crate::programs;
 
 /// PVC's text for an unknown value.
 const UNKNOWN: &str = "N/A";
@@ -28,11 +28,12 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 /// Sends a question to the monitors.
-pub(super) async fn read(prefix: &'static str) -> Answer {
+pub(super) async fn read(ask: &Ask, prefix: &'static str) -> Answer {
     let answer = if prefix == "df" {
-        crate::pools::space().await
+        ask.backend.read_space().await
     } else {
-        programs::monitors(&json!({"prefix": prefix, "format": "json"}).to_string()).await
+        let command = json!({"prefix": prefix, "format": "json"}).to_string();
+        ask.backend.ask_monitors(&command).await
     };
     answer.map_err(|error| Failure::away(format!("cannot read the state of Ceph: {error}")))
 }
@@ -58,7 +59,7 @@ pub(super) fn is_for_vms(name: &Value) -> bool {
 }
 
 async fn status(ask: Ask) -> Answer {
-    let status = read("status").await?;
+    let status = read(&ask, "status").await?;
     let (health, osds) = (&status["health"], &status["osdmap"]);
     let mut lines = vec![format!("health: {}", text(&health["status"]))];
     let checks = health["checks"].as_object().into_iter().flatten();
@@ -76,7 +77,7 @@ async fn status(ask: Ask) -> Answer {
 }
 
 async fn utilization(ask: Ask) -> Answer {
-    let PoolList { pools } = ask.get("/v1/pools").await?;
+    let PoolList { pools } = ask.get(endpoints::list_pools()).await?;
     let mut rows = vec![["pool", "used", "free"].map(str::to_owned)];
     rows.extend(
         pools
@@ -89,7 +90,7 @@ async fn utilization(ask: Ask) -> Answer {
 }
 
 async fn pools(ask: Ask) -> Answer {
-    let (space, map) = tokio::try_join!(read("df"), read("osd dump"))?;
+    let (space, map) = tokio::try_join!(read(&ask, "df"), read(&ask, "osd dump"))?;
     let volumes = volumes::all(&ask);
     let own = items(&space["pools"]).iter().filter(|it| is_for_vms(&it["name"]));
     let own = own.map(|it| (ask.names.shown_pool(text(&it["name"])), it));
@@ -115,7 +116,7 @@ async fn pools(ask: Ask) -> Answer {
 
 async fn osds(ask: Ask) -> Answer {
     let (space, map, hosts) =
-        tokio::try_join!(read("osd df"), read("osd dump"), read("osd metadata"))?;
+        tokio::try_join!(read(&ask, "osd df"), read(&ask, "osd dump"), read(&ask, "osd metadata"))?;
     let all = items(&map["osds"]).iter().map(|osd| {
         let (it, host) = (item(&space["nodes"], "id", &osd["osd"]), item(&hosts, "id", &osd["osd"]));
         let node = text(&host["hostname"]).split('.').next();

@@ -4,6 +4,7 @@ use std::future::ready;
 
 use axum::http::StatusCode;
 use trilith_cluster::vms::api::{VmView, spec_patch};
+use trilith_endpoints as endpoints;
 use trilith_pvc::domain::Domain;
 use trilith_pvc::labels;
 use trilith_types::names::BadValue;
@@ -11,9 +12,7 @@ use trilith_types::vms::Spec;
 
 use super::ask::Reply;
 use super::{Ask, Route, route, volumes};
-
 use crate::failure::Failure;
-use crate::records::retry;
 
 mod control; // power and moves
 mod define; // definitions in XML
@@ -51,7 +50,7 @@ pub(super) fn routes() -> Vec<Route> {
 
 /// All VMs outside of the trash.
 pub(super) fn all(ask: &Ask) -> impl Iterator<Item = VmView> {
-    ask.records.vms.values().map(|vm| ask.api().view(&ask.records, vm))
+    ask.records.vms.values().map(|vm| ask.view(vm))
 }
 
 /// The VM with the name or the UUID in the path.
@@ -60,14 +59,7 @@ pub(super) fn find(ask: &Ask) -> Result<VmView, Failure> {
     let found = all.find(|it| {
         [labels::name(&it.value.spec, &it.value.name), it.value.id.as_str()].contains(&ask.name(0))
     });
-    found
-        .map(|vm| ask.api().view(&ask.records, vm))
-        .ok_or_else(|| Failure::missing("VM", ask.name(0)))
-}
-
-/// A path of a VM in Trilith's own API.
-pub(super) fn path(vm: &VmView, rest: &str) -> String {
-    format!("/v1/vms/{}{rest}", vm.name)
+    found.map(|vm| ask.view(vm)).ok_or_else(|| Failure::missing("VM", ask.name(0)))
 }
 
 /// The definition of a VM, with its volumes after its own disks.
@@ -90,13 +82,13 @@ pub(super) async fn edit(
     vm: &VmView,
     change: impl Fn(&mut Spec) -> Result<(), BadValue>,
 ) -> Result<Reply, Failure> {
-    let path = path(vm, "");
-    retry(|| async {
-        let VmView { spec: old, version, .. } = ask.get(&path).await?;
+    let call = endpoints::change_vm(&vm.name);
+    ask.retry(|| async {
+        let VmView { spec: old, version, .. } = ask.get(endpoints::get_vm(&vm.name)).await?;
         let mut spec = old.clone();
         change(&mut spec)?;
         let body = spec_patch(&old, &spec).to_string();
-        match ask.forward("PATCH", &path, &version, body.into()).await {
+        match ask.forward(call.target(), &version, body.into()).await {
             Err(Failure::Refused { status: StatusCode::PRECONDITION_FAILED, .. }) => Ok(None),
             done => done.map(Some),
         }

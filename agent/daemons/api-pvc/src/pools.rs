@@ -9,8 +9,8 @@ use trilith_types::names::VolumeId;
 use trilith_types::vms::volumes::POOL;
 
 use super::{Answer, Ask, Route, ceph, instead, objects, partly, route};
+use crate::backend::Records;
 use crate::failure::Failure;
-use crate::records::Records;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
@@ -43,7 +43,7 @@ pub(super) async fn join(ask: &Ask, name: &str, volume: &VolumeId) -> Result<(),
     let change = |it: &mut Content| {
         if let Content::Pool { volumes, .. } = it {
             let present =
-                ask.api().records()?.volumes.values().map(|it| it.value.id.clone()).collect();
+                ask.backend.records()?.volumes.values().map(|it| it.value.id.clone()).collect();
             *volumes = volumes.intersection(&present).chain([volume]).cloned().collect();
         }
         Ok(())
@@ -62,7 +62,7 @@ async fn add(ask: Ask) -> Answer {
         .text("tier")
         .filter(|it| *it != "default")
         .map_or(POOL.to_owned(), |tier| format!("{POOL}-{tier}"));
-    let map = ceph::read("osd dump").await?;
+    let map = ceph::read(&ask, "osd dump").await?;
     let found = ceph::items(&map["pools"]).iter().find(|it| it["pool_name"] == pool);
     let found = found.ok_or_else(|| {
         instead(&format!("there is no pool {pool:?}: leave out the tier, or add such OSDs"))

@@ -3,14 +3,15 @@
 use serde_json::{Value, json};
 use trilith_cluster::access::Role;
 use trilith_cluster::vms::api::VmView;
-use trilith_pvc::imports::{Import, PATH};
+use trilith_endpoints as endpoints;
+use trilith_pvc::imports::Import;
 use trilith_pvc::labels::{self, DISABLED, LAST_NODE, METHOD};
 use trilith_types::names::NodeName;
 use trilith_types::vms::Power;
 
-use super::{find, label, last_node, path};
+use super::{find, label, last_node};
 use crate::failure::Failure;
-use crate::pvc::{Answer, Ask, message, receive};
+use crate::{Answer, Ask, message, receive};
 
 pub(super) async fn state(ask: Ask) -> Answer {
     let state = ask.choice("state", &["start", "restart", "shutdown", "stop", "disable"])?;
@@ -23,7 +24,7 @@ pub(super) async fn state(ask: Ask) -> Answer {
         return Err(Failure::conflict(format!("{} does not run: start it", vm.name)));
     }
     // The role `user` may start a VM, but not change its labels. The label counts only while the VM is off.
-    if disabled.is_some() || ask.client.may(Some(Role::Admin)).is_ok() {
+    if disabled.is_some() || ask.backend.require_role(Role::Admin).is_ok() {
         label(&ask, &vm, DISABLED, disabled).await?;
     }
     let power = match state {
@@ -33,8 +34,8 @@ pub(super) async fn state(ask: Ask) -> Answer {
         _ => Power::Off,
     };
     let reply = match state {
-        "restart" => ask.send("POST", &path(&vm, "/restart"), Value::Null).await?,
-        _ => ask.send("PATCH", &path(&vm, ""), json!({"power": power})).await?,
+        "restart" => ask.send(endpoints::restart_vm(&vm.name), Value::Null).await?,
+        _ => ask.send(endpoints::change_vm(&vm.name), json!({"power": power})).await?,
     };
     // Scripts start a VM right after this, which would cancel a stop that is still under way.
     if power == Power::Cut {
@@ -53,7 +54,7 @@ async fn promote(ask: &Ask, Import { name, .. }: &Import, disabled: Option<&str>
         )));
     }
     let power = if state == "start" { Power::On } else { Power::Off };
-    let reply = ask.send("POST", &format!("{PATH}/{name}/finish"), json!({"power": power})).await?;
+    let reply = ask.send(endpoints::finish_import(name), json!({"power": power})).await?;
     let rest = async {
         label(ask, &reply.json::<VmView>()?, DISABLED, disabled).await?;
         ask.follow(&reply).await
@@ -82,7 +83,7 @@ pub(super) async fn migrate(ask: Ask) -> Answer {
     };
     let is_live = ask.is("force_live") || labels::get(&vm.spec, METHOD).is_some();
     let request = json!({"to": to, "fallback": if is_live { "stay" } else { "restart" }});
-    let reply = ask.send("POST", &path(&vm, "/move"), request).await?;
+    let reply = ask.send(endpoints::move_vm(&vm.name), request).await?;
     label(&ask, &vm, LAST_NODE, back).await?;
     Ok(message(format!("{action} {name}: {}", ask.follow(&reply).await?)))
 }

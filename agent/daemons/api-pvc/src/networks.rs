@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use serde_json::{Value, json};
 use trilith_cluster::networks::api::NetworkView;
+use trilith_endpoints as endpoints;
 use trilith_pvc::names;
 use trilith_types::names::MacAddr;
 use trilith_types::networks::{Network, Subnet};
@@ -50,7 +51,7 @@ pub(super) fn find(ask: &Ask) -> Result<&Network, Failure> {
 pub(super) fn all(ask: &Ask) -> Vec<Value> {
     let describe = |it: &Network| {
         let family = |is_v4| subnet(it.subnets.iter().find(|it| it.net.addr().is_ipv4() == is_v4));
-        let (name, mtu) = (it.name.as_str(), ask.api().settings.site.mtu(it));
+        let (name, mtu) = (it.name.as_str(), ask.settings().site.mtu(it));
         json!({
             "vni": ask.names.vni(name), "description": names::in_name(name).map_or(name, |(_, text)| text),
             "type": if it.is_managed() { "managed" } else { "bridged" }, "mtu": text(mtu),
@@ -99,8 +100,7 @@ async fn create(ask: Ask) -> Answer {
         unused.push("dhcp4");
     }
     let mtu = ask.parsed::<u32>("mtu")?;
-    let new: NetworkView =
-        ask.send("PUT", &format!("/v1/networks/{name}"), request).await?.json()?;
+    let new: NetworkView = ask.send(endpoints::create_network(name), request).await?.json()?;
     unused.extend((mtu != new.mtu).then_some("mtu"));
 
     Ok(partly(&format!("The network {name} is created."), &ask.given(&unused)))
@@ -114,16 +114,14 @@ async fn change(ask: Ask) -> Answer {
         )));
     }
     let name = &find(&ask)?.name;
-    ask.send("PATCH", &format!("/v1/networks/{name}"), json!({"domain": ask.need("domain")?}))
-        .await?;
+    ask.send(endpoints::change_network(name), json!({"domain": ask.need("domain")?})).await?;
     Ok(message(format!("The network {name} is changed.")))
 }
 
 /// The only trunk that carries a VLAN.
 fn trunk(ask: &Ask, vlan: u32) -> Result<&str, Failure> {
     let mut trunks = ask
-        .api()
-        .settings
+        .settings()
         .site
         .trunks
         .iter()
@@ -139,7 +137,7 @@ fn trunk(ask: &Ask, vlan: u32) -> Result<&str, Failure> {
 
 async fn delete(ask: Ask) -> Answer {
     let name = &find(&ask)?.name;
-    ask.send("DELETE", &format!("/v1/networks/{name}"), Value::Null).await?;
+    ask.send(endpoints::delete_network(name), Value::Null).await?;
     Ok(message(format!("The network {name} is deleted.")))
 }
 
@@ -172,8 +170,7 @@ async fn reserve(ask: Ask) -> Answer {
     let vm = set_address(&ask, ask.parsed("ipaddress")?).await?;
     if vm.is_none() {
         ask.send(
-            "POST",
-            &format!("/v1/networks/{}/reservations", network.name),
+            endpoints::reserve_address(&network.name),
             json!({"address": address, "mac": mac}),
         )
         .await?;
@@ -189,12 +186,7 @@ async fn release(ask: Ask) -> Answer {
     let ((network, mac), vm) = (card(&ask)?, set_address(&ask, None).await?);
     if let Some(it) = network.reserved.iter().find(|it| it.mac == Some(mac) && it.address.is_ipv4())
     {
-        ask.send(
-            "DELETE",
-            &format!("/v1/networks/{}/reservations/{}", network.name, it.address),
-            Value::Null,
-        )
-        .await?;
+        ask.send(endpoints::release_address(&network.name, &it.address), Value::Null).await?;
     } else if vm.is_none() {
         return Err(Failure::missing("lease", ask.name(1)));
     }
@@ -210,9 +202,7 @@ fn card(ask: &Ask) -> Result<(&Network, MacAddr), Failure> {
 async fn set_address(ask: &Ask, address: Option<Ipv4Addr>) -> Result<Option<String>, Failure> {
     let (network, mac) = card(ask)?;
     let port = ask.records.networks.ports.get(&mac).filter(|port| port.network == network.name);
-    let found = port.and_then(|port| {
-        Some((port.card, ask.api().view(&ask.records, ask.records.vms.get(&port.vm)?)))
-    });
+    let found = port.and_then(|port| Some((port.card, ask.view(ask.records.vms.get(&port.vm)?))));
     let Some((card, vm)) = found else { return Ok(None) };
     let change = |spec: &mut Spec| {
         if let Some(nic) = spec.nics.get_mut(card) {

@@ -8,7 +8,7 @@ use trilith_types::architecture::Architecture;
 use trilith_types::vms::Spec;
 
 use super::snapshots;
-use crate::pvc::{Answer, Ask};
+use crate::{Answer, Ask};
 
 /// The fields of `GET /vm/NAME/meta`.
 pub(super) const META: &str =
@@ -36,7 +36,7 @@ pub(super) fn part(ask: &Ask, fields: &str) -> Answer {
 }
 
 /// All VMs without their snapshots, and all complete mirrors, sorted by name.
-pub(in crate::pvc) fn all(ask: &Ask) -> Vec<Value> {
+pub(crate) fn all(ask: &Ask) -> Vec<Value> {
     let vms = super::all(ask).map(|vm| {
         let (mut json, last) =
             (describe(&super::domain(ask, &vm), &vm.spec), super::last_node(&vm));

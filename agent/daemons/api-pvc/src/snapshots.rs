@@ -4,6 +4,7 @@ use std::future::ready;
 
 use serde_json::{Value, json};
 use trilith_cluster::vms::volume::{Volume, VolumeState};
+use trilith_endpoints as endpoints;
 use trilith_pvc::names;
 use trilith_types::names::VolumeName;
 
@@ -84,13 +85,13 @@ fn new_name(ask: &Ask, snapshot: &str) -> Result<VolumeName, Failure> {
 
 async fn take(ask: Ask) -> Answer {
     let name = new_name(&ask, ask.name_or(2, "snapshot")?)?;
-    ask.send("POST", "/v1/volumes", json!({"name": name, "from": volume(&ask)?.name})).await?;
+    ask.send(endpoints::create_volume(), json!({"name": name, "from": volume(&ask)?.name})).await?;
     Ok(message(format!("The snapshot is taken. Trilith lists it as the volume {name}.")))
 }
 
 async fn rename(ask: Ask) -> Answer {
     let (old, name) = (find(&ask)?, new_name(&ask, ask.need("new_name")?)?);
-    ask.send("POST", &format!("/v1/volumes/{old}/rename"), json!({"name": name})).await?;
+    ask.send(endpoints::rename_volume(old), json!({"name": name})).await?;
     Ok(message("The snapshot is renamed."))
 }
 

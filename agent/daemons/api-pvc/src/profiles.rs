@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 use trilith_cluster::vms::templates::{Template, TemplateOptions};
+use trilith_endpoints as endpoints;
 use trilith_pvc::labels;
 use trilith_pvc::objects::Content;
 use trilith_types::names::TemplateName;
@@ -56,7 +57,7 @@ async fn add(ask: Ask) -> Answer {
     if ask.records.templates.contains_key(name.as_str()) {
         return Err(Failure::conflict(format!("there is a profile {name} already")));
     }
-    ask.send("PUT", &format!("/v1/templates/{name}"), json!({"spec": join(&ask)?})).await?;
+    ask.send(endpoints::save_template(&name), json!({"spec": join(&ask)?})).await?;
     let left_out = ask.text("arg").map(|_| "the arguments of the script".to_owned());
     Ok(partly(&format!("The profile {name} is created."), left_out.as_slice()))
 }
@@ -97,7 +98,7 @@ fn join(ask: &Ask) -> Result<Spec, Failure> {
 
 async fn delete(ask: Ask) -> Answer {
     let name = &find(&ask)?.name;
-    ask.send("DELETE", &format!("/v1/templates/{name}"), Value::Null).await?;
+    ask.send(endpoints::delete_template(name), Value::Null).await?;
     Ok(message(format!("The template {name} is deleted.")))
 }
 
@@ -114,5 +115,5 @@ async fn create(ask: Ask) -> Answer {
     let power = if ask.flag("start_vm") == Some(false) { "off" } else { "on" };
     let request =
         json!({"names": [name], "spec": spec, "seed": {"ssh_keys": ssh_keys}, "power": power});
-    Ok(ask.task("provisioner.create", &ask.send("POST", "/v1/vms", request).await?))
+    Ok(ask.task("provisioner.create", &ask.send(endpoints::create_vms(), request).await?))
 }

@@ -2,17 +2,17 @@
 
 use serde_json::{Value, json};
 use trilith_cluster::access::Role;
-use trilith_cluster::vms::api::{VmView, check, spec_patch};
+use trilith_cluster::vms::api::{VmView, spec_patch};
+use trilith_endpoints as endpoints;
 use trilith_pvc::domain::{Devices, Domain};
-use trilith_pvc::imports::PATH;
 use trilith_pvc::labels;
 use trilith_types::names::VolumeName;
 use trilith_types::vms::{Boot, Power, Spec};
 
-use super::{domain, edit, find, meta, path};
+use super::{domain, edit, find, meta};
+use crate::ask::Reply;
 use crate::failure::Failure;
-use crate::pvc::ask::Reply;
-use crate::pvc::{Answer, Ask, instead, message, partly, receive, volumes};
+use crate::{Answer, Ask, instead, message, partly, receive, volumes};
 
 /// The definition in a request.
 fn given(ask: &Ask) -> Result<Domain, Failure> {
@@ -24,11 +24,7 @@ fn given(ask: &Ask) -> Result<Domain, Failure> {
 /// Creates a VM that is off. One that was undefined returns from the trash, with its disks.
 pub(super) async fn create(ask: Ask) -> Answer {
     let (new, mut left_out) = (given(&ask)?, meta::left_out(&ask)?);
-    let old = new
-        .id
-        .as_ref()
-        .and_then(|id| ask.records.trash.get(id))
-        .map(|vm| ask.api().view(&ask.records, vm));
+    let old = new.id.as_ref().and_then(|id| ask.records.trash.get(id)).map(|vm| ask.view(vm));
     let attached = attached(&ask, old.as_ref(), &new)?;
     let mut spec = match &old {
         Some(old) => new.changed(&old.id, &old.spec, &ask.names)?,
@@ -39,24 +35,23 @@ pub(super) async fn create(ask: Ask) -> Answer {
     // In PVC, the limit ends with the old definition.
     spec.placement.nodes.clear();
     meta::apply(&ask, &mut spec)?;
-    if let Some(node) = ask.text("node").filter(|node| ask.api().node(node).is_none()) {
+    if let Some(node) = ask.text("node").filter(|node| !ask.has_node(node)) {
         return Err(Failure::missing("node", node));
     }
     left_out.extend(new.devices.left_out);
     if let Some(old) = &old {
-        ask.complete("POST", &format!("/v1/trash/{}/restore", old.id), json!({"name": name}))
-            .await?;
+        ask.complete(endpoints::restore_vm(&old.id), json!({"name": name})).await?;
     } else {
         left_out.extend(new.id.map(|_| "<uuid>".to_owned()));
-        ask.complete("POST", "/v1/vms", json!({"names": [name], "spec": spec, "power": "off"}))
-            .await?;
+        let request = json!({"names": [name], "spec": spec, "power": "off"});
+        ask.complete(endpoints::create_vms(), request).await?;
     }
     let rest = async {
-        let vm: VmView = ask.get(&format!("/v1/vms/{name}")).await?;
-        ask.complete("PATCH", &path(&vm, ""), spec_patch(&vm.spec, &spec)).await?;
+        let vm = ask.get(endpoints::get_vm(&name)).await?;
+        ask.complete(endpoints::change_vm(&vm.name), spec_patch(&vm.spec, &spec)).await?;
         attach(&ask, &vm, &attached).await?;
         match ask.text("node") {
-            Some(to) => ask.complete("POST", &path(&vm, "/move"), json!({"to": to})).await,
+            Some(to) => ask.complete(endpoints::move_vm(&vm.name), json!({"to": to})).await,
             None => Ok(()),
         }
     };
@@ -74,13 +69,13 @@ pub(super) async fn replace(ask: Ask) -> Answer {
     }
     if ask.is("restart") && vm.power == Power::On {
         // A change that will be refused must not stop the VM.
-        ask.client.may(Some(Role::Admin))?;
+        ask.backend.require_role(Role::Admin)?;
         attached(&ask, Some(&vm), &new)?;
         let spec = new.changed(&vm.id, &vm.spec, &ask.names)?;
-        ask.api().cluster(&ask.records).check(|known| check::change(&vm.spec, &spec, known))?;
-        ask.complete("PATCH", &path(&vm, ""), json!({"power": "off"})).await?;
+        ask.backend.check_change(&ask.records, &vm.spec, &spec)?;
+        ask.complete(endpoints::change_vm(&vm.name), json!({"power": "off"})).await?;
         let changed = apply(&ask, &vm, &new).await;
-        changed.and(ask.complete("PATCH", &path(&vm, ""), json!({"power": "on"})).await)?;
+        changed.and(ask.complete(endpoints::change_vm(&vm.name), json!({"power": "on"})).await)?;
     } else {
         apply(&ask, &vm, &new).await?;
     }
@@ -116,18 +111,18 @@ pub(super) async fn device(ask: Ask, is_wanted: bool) -> Answer {
 /// Removes a VM. Unless its disks are deleted, it stays in the trash without a time limit.
 pub(super) async fn remove(ask: Ask) -> Answer {
     if let Some(import) = receive::find(&ask).filter(|_| ask.is("delete_disks")) {
-        ask.send("DELETE", &format!("{PATH}/{}", import.name), Value::Null).await?;
+        ask.send(endpoints::discard_import(&import.name), Value::Null).await?;
         return Ok(message(format!("The mirror {} is deleted.", import.name)));
     }
     let vm = find(&ask)?;
     if !ask.is("delete_disks") && !vm.spec.disks.is_empty() {
-        ask.complete("POST", &path(&vm, "/trash"), json!({"keep": u32::MAX})).await?;
+        ask.complete(endpoints::trash_vm(&vm.name), json!({"keep": u32::MAX})).await?;
         return Ok(message(format!(
             "{} is in the trash with its disks, until you define or purge it.",
             vm.name
         )));
     }
-    ask.complete("DELETE", &path(&vm, ""), Value::Null).await?;
+    ask.complete(endpoints::delete_vm(&vm.name), Value::Null).await?;
     if ask.is("delete_disks") {
         for volume in &vm.volumes {
             volumes::purge(&ask, volume).await?;
@@ -168,13 +163,14 @@ fn attached(ask: &Ask, vm: Option<&VmView>, new: &Domain) -> Result<Vec<VolumeNa
 
 /// Detaches and attaches volumes until a VM has exactly these.
 async fn attach(ask: &Ask, vm: &VmView, wanted: &[VolumeName]) -> Result<(), Failure> {
-    for (method, these, except) in
-        [("DELETE", &vm.volumes[..], wanted), ("PUT", wanted, &vm.volumes)]
-    {
-        for volume in these {
-            if !except.contains(volume) {
-                ask.complete(method, &path(vm, &format!("/volumes/{volume}")), Value::Null).await?;
-            }
+    for volume in &vm.volumes {
+        if !wanted.contains(volume) {
+            ask.complete(endpoints::detach_volume(&vm.name, volume), Value::Null).await?;
+        }
+    }
+    for volume in wanted {
+        if !vm.volumes.contains(volume) {
+            ask.complete(endpoints::attach_volume(&vm.name, volume), Value::Null).await?;
         }
     }
     Ok(())

@@ -2,19 +2,20 @@
 
 use serde_json::json;
 use trilith_cluster::vms::api::spec_patch;
+use trilith_endpoints as endpoints;
 use trilith_pvc::labels::{self, AUTOSTART, METHOD, PROFILE};
 use trilith_types::names::BadValue;
 use trilith_types::vms::Spec;
 
-use super::{edit, find, path};
+use super::{edit, find};
 use crate::failure::Failure;
-use crate::pvc::{Answer, Ask, instead, message, partly};
+use crate::{Answer, Ask, instead, message, partly};
 
 /// The value of `migration_max_downtime` that PVC's client sends by default, in milliseconds.
 const USUAL_DOWNTIME: u32 = 300;
 
 /// Checks the settings in a request, and returns those without an effect.
-pub(in crate::pvc) fn left_out(ask: &Ask) -> Result<Vec<String>, Failure> {
+pub(crate) fn left_out(ask: &Ask) -> Result<Vec<String>, Failure> {
     let choice = |name, words: &[&str]| ask.text(name).map(|_| ask.choice(name, words)).transpose();
     if choice("migration_method", &["none", "live", "shutdown"])? == Some("shutdown") {
         return Err(instead(
@@ -30,7 +31,7 @@ pub(in crate::pvc) fn left_out(ask: &Ask) -> Result<Vec<String>, Failure> {
 }
 
 /// Applies the settings and the tags in a request.
-pub(in crate::pvc) fn apply(ask: &Ask, spec: &mut Spec) -> Result<(), BadValue> {
+pub(crate) fn apply(ask: &Ask, spec: &mut Spec) -> Result<(), BadValue> {
     if let Some(nodes) = ask.all("limit").next() {
         let nodes = nodes.split(',').filter(|node| !node.is_empty());
         spec.placement.nodes =
@@ -79,6 +80,7 @@ pub(super) async fn rename(ask: Ask) -> Answer {
     let name = labels::set_name(&mut spec, ask.need("new_name")?)?;
     let mut change = spec_patch(&vm.spec, &spec);
     change["name"] = json!(name);
-    ask.forward("PATCH", &path(&vm, ""), &vm.version, change.to_string().into()).await?;
+    let call = endpoints::change_vm(&vm.name);
+    ask.forward(call.target(), &vm.version, change.to_string().into()).await?;
     Ok(message(format!("{} is {name} now.", vm.name)))
 }

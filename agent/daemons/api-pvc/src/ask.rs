@@ -2,26 +2,25 @@
 
 use std::fmt::Display;
 use std::str::FromStr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError};
 
 use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_TYPE, HOST, IF_MATCH, LOCATION};
-use hyper::service::Service as _;
-use hyper_util::service::TowerToHyperService;
 use regex_lite::RegexBuilder;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use trilith_cluster::vms::api::Problem;
+use trilith_cluster::records::Versioned;
+use trilith_cluster::vms::Vm;
+use trilith_cluster::vms::api::{Problem, VmView};
 use trilith_cluster::vms::tasks::{Task, TaskState};
+use trilith_endpoints::{self as endpoints, Call, Target};
+use trilith_node::render::api::settings::Settings;
 use trilith_pvc::names::Names;
 
-use super::Adapter;
-use crate::api::Api;
-use crate::door::Client;
+use crate::backend::{Backend, Records};
 use crate::failure::Failure;
-use crate::records::Records;
 
 /// Maximum size of a body that is not a disk, in bytes.
 const LONGEST: usize = 2 << 20;
@@ -29,13 +28,14 @@ const LONGEST: usize = 2 << 20;
 const LARGEST_PATTERN: usize = 64 << 10;
 /// The longest wait for a task, as a number of requests that wait for five minutes.
 const WAITS: usize = 12;
+/// Number of tries while others change the same records.
+const TRIES: usize = 16;
 
 /// A request of an identified client.
 pub(super) struct Ask {
-    adapter: Arc<Adapter>,
-    pub(super) client: Client,
+    pub(super) backend: Box<dyn Backend>,
     /// The records when the request arrived.
-    pub(super) records: Arc<Records>,
+    pub(super) records: Records,
     pub(super) names: Names,
     /// The media type of the body.
     pub(super) media: String,
@@ -56,8 +56,7 @@ pub(super) struct Reply {
 impl Ask {
     /// Reads the arguments in the URL and in a form. `known` is [`super::Route::arguments`].
     pub(super) async fn new(
-        adapter: Arc<Adapter>,
-        client: Client,
+        backend: Box<dyn Backend>,
         path: Vec<String>,
         known: &str,
         request: Request,
@@ -66,23 +65,14 @@ impl Ask {
         let [media, host] = [CONTENT_TYPE, HOST].map(|name| {
             parts.headers.get(name).and_then(|it| it.to_str().ok()).unwrap_or_default().to_owned()
         });
-        let records = adapter.api.records()?;
-        let mut names = Names::new(&adapter.api.settings.pvc, records.networks.networks.values());
+        let records = backend.records()?;
+        let mut names = Names::new(&backend.settings().pvc, records.networks.networks.values());
         super::pools::added(&records).for_each(|(name, pool, _)| names.add_pool(name, pool));
         let arguments = form_urlencoded::parse(parts.uri.query().unwrap_or_default().as_bytes())
             .into_owned()
             .collect();
-        let mut ask = Self {
-            adapter,
-            client,
-            records,
-            names,
-            media,
-            host,
-            path,
-            arguments,
-            body: Mutex::new(body),
-        };
+        let mut ask =
+            Self { backend, records, names, media, host, path, arguments, body: Mutex::new(body) };
         // Only a sending cluster has other bodies. Arguments in JSON must not be ignored.
         if !parts.uri.path().contains("/snapshot/receive/") {
             let form = ask.bytes().await?;
@@ -118,8 +108,19 @@ impl Ask {
         Ok(())
     }
 
-    pub(super) fn api(&self) -> &Api {
-        &self.adapter.api
+    /// The settings of this node.
+    pub(super) fn settings(&self) -> &Settings {
+        self.backend.settings()
+    }
+
+    /// Whether the cluster has a node with this name.
+    pub(super) fn has_node(&self, name: &str) -> bool {
+        self.settings().nodes.values().any(|node| node.name.as_str() == name)
+    }
+
+    /// A VM with its state when the request arrived.
+    pub(super) fn view(&self, vm: &Versioned<Vm>) -> VmView {
+        self.backend.view(&self.records, vm)
     }
 
     /// The name for a `*` in the path, counted from 0; empty if the route has none.
@@ -227,59 +228,64 @@ impl Ask {
     }
 
     /// Reads from Trilith's own API.
-    pub(super) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
-        self.send("GET", path, Value::Null).await?.json()
+    pub(super) async fn get<T: DeserializeOwned>(&self, call: Call<(), T>) -> Result<T, Failure> {
+        self.send(call, Value::Null).await?.json()
     }
 
-    /// Sends a request to Trilith's own API. Names in the path must be checked ones.
-    pub(super) async fn send(
-        &self,
-        method: &str,
-        path: &str,
-        body: Value,
-    ) -> Result<Reply, Failure> {
-        self.forward(method, path, "*", body.to_string().into()).await
+    /// Sends a request to Trilith's own API. The body is plain JSON, because the API checks the arguments in it.
+    pub(super) async fn send<R, A>(&self, call: Call<R, A>, body: Value) -> Result<Reply, Failure> {
+        self.forward(call.target(), "*", body.to_string().into()).await
     }
 
     /// Like [`Self::send`], and waits for the end of the task.
-    pub(super) async fn complete(
+    pub(super) async fn complete<R, A>(
         &self,
-        method: &str,
-        path: &str,
+        call: Call<R, A>,
         body: Value,
     ) -> Result<(), Failure> {
-        self.wait(&self.send(method, path, body).await?).await
+        self.wait(&self.send(call, body).await?).await
     }
 
     /// Sends any body to Trilith's own API. `version`: the version that a VM must have, or `*`.
     pub(super) async fn forward(
         &self,
-        method: &str,
-        path: &str,
+        target: &Target,
         version: &str,
         body: Body,
     ) -> Result<Reply, Failure> {
-        let request = Request::builder().method(method).uri(path).header(IF_MATCH, version);
+        let request = Request::builder().method(target.method.as_str()).uri(target.url.as_str());
         let request =
-            request.extension(self.client.clone()).body(body).map_err(|error| broken(&error))?;
-        let Ok(answer) = TowerToHyperService::new(self.adapter.own.clone()).call(request).await;
-        let (parts, body) = answer.into_parts();
-        let task =
-            parts.headers.get(LOCATION).and_then(|it| it.to_str().ok()?.strip_prefix("/v1/tasks/"));
+            request.header(IF_MATCH, version).body(body).map_err(|error| broken(&error))?;
+        let (parts, body) = self.backend.send(request).await.into_parts();
+        let task = parts.headers.get(LOCATION).and_then(|it| task_id(it.to_str().ok()?));
         let body = to_bytes(body, usize::MAX).await.map_err(|error| broken(&error))?;
-        let reply = Reply { body, task: task.map(str::to_owned) };
+        let reply = Reply { body, task };
         if parts.status.is_success() {
             return Ok(reply);
         }
-        let Problem { detail, problems, .. } = reply.json()?;
-        Err(Failure::Refused { status: parts.status, detail, faults: problems })
+        let Problem { mut detail, problems, .. } = reply.json()?;
+        detail.extend(problems.iter().flat_map(|fault| [": ", fault.reason.as_str()]));
+        Err(Failure::new(parts.status, detail))
+    }
+
+    /// Repeats an attempt while it returns `None`, which means that the records have changed since it read them.
+    pub(super) async fn retry<T, F: Future<Output = Result<Option<T>, Failure>>>(
+        &self,
+        attempt: impl Fn() -> F,
+    ) -> Result<T, Failure> {
+        for _ in 0..TRIES {
+            if let Some(done) = attempt().await? {
+                return Ok(done);
+            }
+        }
+        Err(self.backend.collision())
     }
 
     /// Waits until the task of a change has succeeded.
     pub(super) async fn wait(&self, reply: &Reply) -> Result<(), Failure> {
         let Some(id) = &reply.task else { return Ok(()) };
         for _ in 0..WAITS {
-            let task: Task = self.get(&format!("/v1/tasks/{id}?wait=300")).await?;
+            let task = self.get(endpoints::get_task(id).query("wait", &300)).await?.task;
             match task.state {
                 TaskState::Running => {}
                 TaskState::Done => return Ok(()),
@@ -306,7 +312,7 @@ impl Ask {
 
     /// The name of this node.
     pub(super) fn node(&self) -> &str {
-        let settings = &self.api().settings;
+        let settings = self.settings();
         settings.nodes.get(&settings.node).map_or("", |node| node.name.as_str())
     }
 }
@@ -325,8 +331,15 @@ pub(super) fn progress(task: &Task) -> String {
     text
 }
 
+/// The ID in the URL of a task; `None`: the URL is that of something else.
+fn task_id(url: &str) -> Option<String> {
+    let without_id = endpoints::get_task("");
+    url.strip_prefix(without_id.target().url.as_str()).map(str::to_owned)
+}
+
 fn broken(error: &impl Display) -> Failure {
-    Failure::internal(format!("cannot pass the request to the API: {error}"))
+    let reason = format!("cannot pass the request to the API: {error}");
+    Failure::new(StatusCode::INTERNAL_SERVER_ERROR, reason)
 }
 
 fn boolean(text: &str) -> Option<bool> {

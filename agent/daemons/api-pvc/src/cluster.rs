@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use trilith_cluster::fencing::{Availability, LONGEST_HOLD};
-use trilith_cluster::vms::tasks::view::TaskView;
 use trilith_cluster::vms::tasks::{TaskList, TaskState};
+use trilith_endpoints as endpoints;
 use trilith_types::names::TaskId;
 use trilith_types::utc;
 
@@ -70,7 +70,7 @@ async fn list_faults(ask: Ask) -> Answer {
         ["first_reported", "last_reported", "acknowledged_at", "status", "health_delta", "message"];
     let key = ask.text("sort_key").map_or(Ok("health_delta"), |_| ask.choice("sort_key", &keys))?;
     let mut all =
-        faults(&nodes::all(&ask).await?, &vms::list::all(&ask), &ceph::read("status").await);
+        faults(&nodes::all(&ask).await?, &vms::list::all(&ask), &ceph::read(&ask, "status").await);
     all.sort_by_key(|it| (Reverse(it[key].as_u64()), it[key].to_string()));
     Ok(ask.select(("fault", 0), &["id"], all)?.into())
 }
@@ -78,11 +78,14 @@ async fn list_faults(ask: Ask) -> Answer {
 /// The status. If Ceph does not answer, that is a fault, and its numbers are 0.
 pub(super) async fn status(ask: Ask) -> Answer {
     let (nodes, vms) = (nodes::all(&ask).await?, vms::list::all(&ask));
-    let Availability { primary, hold, .. } = ask.get("/v1/availability").await?;
-    let (ceph, map, snapshots) =
-        tokio::join!(ceph::read("status"), ceph::read("osd dump"), super::snapshots::all(&ask));
+    let Availability { primary, hold, .. } = ask.get(endpoints::get_availability()).await?;
+    let (ceph, map, snapshots) = tokio::join!(
+        ceph::read(&ask, "status"),
+        ceph::read(&ask, "osd dump"),
+        super::snapshots::all(&ask)
+    );
     let (faults, map, settings) =
-        (faults(&nodes, &vms, &ceph), map.unwrap_or_default(), &ask.api().settings);
+        (faults(&nodes, &vms, &ceph), map.unwrap_or_default(), ask.settings());
     let messages = faults.iter().map(
         |it| json!({"id": it["id"], "health_delta": it["health_delta"], "text": it["message"]}),
     );
@@ -153,21 +156,21 @@ fn resources(nodes: &[Value], space: &Value) -> Value {
 async fn maintain(ask: Ask) -> Answer {
     ask.need("state")?;
     if ask.is("state") {
-        ask.send("PUT", "/v1/hold", json!({"seconds": LONGEST_HOLD})).await?;
+        ask.send(endpoints::hold(), json!({"seconds": LONGEST_HOLD})).await?;
         return Ok(message("Fencing is on hold, for at most 7 days."));
     }
-    ask.send("DELETE", "/v1/hold", Value::Null).await.map(|_| message("Fencing is not on hold."))
+    ask.send(endpoints::end_hold(), Value::Null).await.map(|_| message("Fencing is not on hold."))
 }
 
 async fn primary(ask: Ask) -> Answer {
-    let Availability { primary, .. } = ask.get("/v1/availability").await?;
+    let Availability { primary, .. } = ask.get(endpoints::get_availability()).await?;
     let primary =
         primary.ok_or_else(|| Failure::away("there is no primary at the moment: try again"))?;
     Ok(json!({"primary_node": primary}))
 }
 
 async fn tasks(ask: Ask) -> Answer {
-    let TaskList { tasks } = ask.get("/v1/tasks?state=running").await?;
+    let TaskList { tasks } = ask.get(endpoints::list_tasks().query("state", "running")).await?;
     let active: Value = tasks
         .iter()
         .map(|it| &it.task)
@@ -179,7 +182,7 @@ async fn tasks(ask: Ask) -> Answer {
 async fn task(ask: Ask) -> Answer {
     let id = TaskId::try_from(ask.name(0).to_owned())
         .map_err(|_| Failure::missing("task", ask.name(0)))?;
-    let view: TaskView = ask.get(&format!("/v1/tasks/{id}")).await?;
+    let view = ask.get(endpoints::get_task(&id)).await?;
     let task = &view.task;
     let state = match task.state {
         TaskState::Running => "RUNNING",

@@ -11,8 +11,9 @@ use futures_util::stream::{BoxStream, once, try_unfold};
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use multer::{Constraints, Field, Multipart, SizeLimit};
 use serde_json::{Value, json};
+use trilith_endpoints as endpoints;
 use trilith_pvc::domain::Domain;
-use trilith_pvc::imports::{Import, PATH, Round};
+use trilith_pvc::imports::{Import, Round};
 use trilith_pvc::sent::Sent;
 use trilith_pvc::{labels, names};
 
@@ -60,7 +61,7 @@ async fn begin(ask: Ask) -> Answer {
     }
     let (name, round) = sent.round(&domain, snapshot, &ask.names)?;
     let round = Round { base: ask.text("source_snapshot").map(str::to_owned), ..round };
-    ask.send("PUT", &format!("{PATH}/{name}"), json!(round)).await?;
+    ask.send(endpoints::begin_import(&name), json!(round)).await?;
     Ok(message(format!("The disks of {name} can follow.")))
 }
 
@@ -126,7 +127,8 @@ pub(super) async fn resize(ask: &Ask, disk: (&Import, usize), size: u64) -> Answ
 
 async fn seal(ask: Ask) -> Answer {
     let (import, number) = disk(&ask)?;
-    ask.send("POST", &format!("{}/seal", import.disk_path(number)), Value::Null).await?;
+    let call = endpoints::seal_import(&import.name, &import.round_id, &(number + 1));
+    ask.send(call, Value::Null).await?;
     Ok(message("The disk is complete."))
 }
 
@@ -154,7 +156,8 @@ async fn store(
     head.push(b's');
     head.extend(size.or(spec.disks.get(number).map(|it| it.size)).unwrap_or(0).to_le_bytes());
     let body = Body::from_stream(piece(head).chain(blocks).chain(piece(vec![b'e'])));
-    ask.forward("PUT", &import.disk_path(number), "*", body).await?;
+    let call = endpoints::write_import(&import.name, &import.round_id, &(number + 1));
+    ask.forward(call.target(), "*", body).await?;
     Ok(message("The data is stored."))
 }
 

@@ -3,19 +3,18 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tokio::time::timeout;
+use trilith_clock::now;
 use trilith_cluster::records::format::FOURTEENTH;
 use trilith_cluster::vms::snapshots::{answer, question};
+use trilith_endpoints as endpoints;
 use trilith_protocol::volumes::snapshots::target;
 use trilith_pvc::domain::Domain;
-use trilith_types::names::SnapshotName;
+use trilith_types::names::{SnapshotName, VmName};
 use trilith_types::utc;
 
-use super::{find, path};
-use crate::api::now;
+use super::find;
 use crate::failure::Failure;
-use crate::programs::{self, ProgramError};
-use crate::pvc::{Answer, Ask};
+use crate::{Answer, Ask};
 
 /// The time limit for the snapshots of all VMs.
 const LIMIT: Duration = Duration::from_secs(20);
@@ -30,7 +29,7 @@ pub(super) fn describe(name: &str, taken: u64, disks: &[String]) -> Value {
 }
 
 /// Adds their snapshots to VMs in JSON, the newest first.
-pub(in crate::pvc) async fn add(ask: &Ask, vms: &mut [Value]) -> Result<(), Failure> {
+pub(crate) async fn add(ask: &Ask, vms: &mut [Value]) -> Result<(), Failure> {
     let record = |json: &Value| {
         Some(&ask.records.vm(&json["uuid"].as_str()?.to_owned().try_into().ok()?)?.value)
     };
@@ -40,9 +39,7 @@ pub(in crate::pvc) async fn add(ask: &Ask, vms: &mut [Value]) -> Result<(), Fail
         return Ok(());
     }
     let questions: Vec<_> = vms.iter().map(|(vm, _)| question(vm)).collect();
-    let answers = timeout(LIMIT, programs::volumes(&questions))
-        .await
-        .unwrap_or(Err(ProgramError::Late(LIMIT)));
+    let answers = ask.backend.ask_volumes(&questions, LIMIT).await;
     let answers =
         answers.map_err(|error| Failure::away(format!("cannot read the snapshots: {error}")))?;
     for ((vm, json), found) in vms.into_iter().zip(&answers) {
@@ -62,28 +59,31 @@ pub(in crate::pvc) async fn add(ask: &Ask, vms: &mut [Value]) -> Result<(), Fail
 pub(super) async fn take(ask: Ask) -> Answer {
     let vm = find(&ask)?;
     if !vm.volumes.is_empty() {
-        ask.api().cluster(&ask.records).require(FOURTEENTH)?;
+        ask.backend.require_format(&ask.records, FOURTEENTH)?;
     }
     let time = utc::format(trilith_host::clock::system().as_secs())
         .replace(|c: char| !c.is_ascii_digit(), "");
     let name = ask.text("snapshot_name").unwrap_or(&time);
-    let reply = ask.send("POST", &path(&vm, "/snapshots"), json!({"name": name})).await?;
+    let reply = ask.send(endpoints::take_snapshot(&vm.name), json!({"name": name})).await?;
     Ok(ask.task("vm.create_snapshot", &reply))
 }
 
 pub(super) async fn delete(ask: Ask) -> Answer {
-    Ok(ask.task("vm.remove_snapshot", &ask.send("DELETE", &snapshot(&ask)?, Value::Null).await?))
+    let (vm, snapshot) = named(&ask)?;
+    let reply = ask.send(endpoints::delete_snapshot(&vm, &snapshot), Value::Null).await?;
+    Ok(ask.task("vm.remove_snapshot", &reply))
 }
 
 pub(super) async fn roll_back(ask: Ask) -> Answer {
-    let path = snapshot(&ask)? + "/rollback";
+    let (vm, snapshot) = named(&ask)?;
     // In PVC, attached volumes are disks like the others.
-    let reply = ask.send("POST", &path, json!({"volumes": "rollback"})).await?;
+    let request = json!({"volumes": "rollback"});
+    let reply = ask.send(endpoints::roll_back_vm(&vm, &snapshot), request).await?;
     Ok(ask.task("vm.rollback_snapshot", &reply))
 }
 
-/// The path of the snapshot that a request names.
-fn snapshot(ask: &Ask) -> Result<String, Failure> {
-    let name = SnapshotName::try_from(ask.need("snapshot_name")?.to_owned())?;
-    Ok(path(&find(ask)?, &format!("/snapshots/{name}")))
+/// The VM and the snapshot that a request names.
+fn named(ask: &Ask) -> Result<(VmName, SnapshotName), Failure> {
+    let snapshot = SnapshotName::try_from(ask.need("snapshot_name")?.to_owned())?;
+    Ok((find(ask)?.name, snapshot))
 }

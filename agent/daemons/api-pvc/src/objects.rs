@@ -1,11 +1,12 @@
 //! Reads and changes the objects of [`trilith_pvc::objects`].
 
 use serde_json::json;
-use trilith_pvc::objects::{Content, Object, PATH, Replace, key};
+use trilith_endpoints as endpoints;
+use trilith_pvc::objects::{Content, Object, Replace, key};
 
 use super::{Answer, Ask, message};
+use crate::backend::Records;
 use crate::failure::Failure;
-use crate::records::{ChangeError, Records, retry};
 
 /// The kind of an object for people.
 fn noun(kind: &str) -> String {
@@ -31,7 +32,7 @@ pub(super) async fn create(ask: &Ask, name: &str, content: Content) -> Result<St
     if ask.records.pvc.contains_key(&new.key()) {
         return Err(Failure::conflict(format!("there is a {what} already")));
     }
-    ask.send("POST", PATH, json!(Replace { old: None, new: Some(new) })).await?;
+    ask.send(endpoints::replace_pvc_object(), json!(Replace { old: None, new: Some(new) })).await?;
     Ok(format!("The {what} is created."))
 }
 
@@ -42,12 +43,13 @@ pub(super) async fn edit(
     name: &str,
     change: impl Fn(&mut Content) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let collision = Failure::from(ChangeError::Changed);
-    retry(|| async {
-        let old = find(&*ask.api().records()?, kind, name)?.clone();
+    let collision = ask.backend.collision();
+    ask.retry(|| async {
+        let old = find(&ask.backend.records()?, kind, name)?.clone();
         let mut new = old.clone();
         change(&mut new.content)?;
-        match ask.send("POST", PATH, json!(Replace { old: Some(old), new: Some(new) })).await {
+        let request = json!(Replace { old: Some(old), new: Some(new) });
+        match ask.send(endpoints::replace_pvc_object(), request).await {
             Err(failure) if failure == collision => Ok(None),
             done => done.map(|_| Some(())),
         }
@@ -58,6 +60,6 @@ pub(super) async fn edit(
 /// Deletes the object with the name in the path.
 pub(super) async fn delete(ask: Ask, kind: &'static str) -> Answer {
     let old = Some(find(&ask.records, kind, ask.name(0))?.clone());
-    ask.send("POST", PATH, json!(Replace { old, new: None })).await?;
+    ask.send(endpoints::replace_pvc_object(), json!(Replace { old, new: None })).await?;
     Ok(message(format!("The {} {} is deleted.", noun(kind), ask.name(0))))
 }

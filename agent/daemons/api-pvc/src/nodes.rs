@@ -6,14 +6,15 @@ use serde_json::{Value, json};
 use trilith_cluster::access::Role;
 use trilith_cluster::fencing::Availability;
 use trilith_cluster::vms::api::{NodeList, NodeView, VmList, VmView};
+use trilith_endpoints as endpoints;
 use trilith_pvc::labels::{self, AUTOSTART, LAST_NODE, METHOD};
 use trilith_types::architecture::Architecture;
 use trilith_types::names::NodeName;
+use trilith_types::pvc::PORT;
 use trilith_types::vms::Power;
 
-use super::{Answer, Ask, BASE, PORT, Route, VERSION, message, route, vms};
+use super::{Answer, Ask, BASE, Route, VERSION, message, route, vms};
 use crate::failure::Failure;
-use crate::routes::vms::edit::settled;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
@@ -29,8 +30,8 @@ pub(super) fn routes() -> Vec<Route> {
 
 /// All nodes in JSON.
 pub(super) async fn all(ask: &Ask) -> Result<Vec<Value>, Failure> {
-    let (NodeList { nodes }, state) =
-        (ask.get("/v1/nodes").await?, ask.get("/v1/availability").await?);
+    let NodeList { nodes } = ask.get(endpoints::list_nodes()).await?;
+    let state = ask.get(endpoints::get_availability()).await?;
     Ok(nodes.iter().map(|node| describe(ask, node, &state)).collect())
 }
 
@@ -94,16 +95,18 @@ async fn part(ask: Ask, field: &str) -> Answer {
 /// The name in the path.
 fn find(ask: &Ask) -> Result<NodeName, Failure> {
     let name = ask.name(0);
-    ask.api().node(name).ok_or_else(|| Failure::missing("node", name))?;
+    if !ask.has_node(name) {
+        return Err(Failure::missing("node", name));
+    }
     Ok(name.to_owned().try_into()?)
 }
 
 /// Refers a client to this node's own address, unless it uses one. The floating address leaves with the primary, and PVC's
 /// client would wait two days for the lost answer.
 fn leave_floating(ask: &Ask, path: &str) -> Result<(), Failure> {
-    let settings = &ask.api().settings;
+    let settings = ask.settings();
     let own = settings.nodes.get(&settings.node).into_iter().flat_map(|node| &node.addresses);
-    let own = own.copied().find(|ip| ip.is_ipv4() == ask.client.from.is_ipv4());
+    let own = own.copied().find(|ip| ip.is_ipv4() == ask.backend.client_address().is_ipv4());
     match own.map(|ip| SocketAddr::new(ip, PORT)) {
         Some(own) if !settings.floating.is_empty() && ask.host.parse() != Ok(own) => {
             Err(Failure::Elsewhere(format!("https://{own}{BASE}{path}")))
@@ -129,7 +132,7 @@ async fn coordinate(ask: Ask) -> Answer {
             .and_then(|it| it["name"].as_str())
             .ok_or_else(|| Failure::conflict("there is no other coordinator"))?;
     }
-    ask.send("POST", &format!("/v1/nodes/{to}/primary"), Value::Null).await?;
+    ask.send(endpoints::make_primary(to), Value::Null).await?;
     Ok(message(format!("{to} is the primary.")))
 }
 
@@ -142,22 +145,22 @@ async fn drain(ask: Ask) -> Answer {
 
 /// Drains a node. Like in PVC, VMs that may run nowhere else shut down until it is ready again.
 async fn flush(ask: &Ask, node: &NodeName) -> Result<&'static str, Failure> {
-    ask.client.may(Some(Role::Admin))?;
+    ask.backend.require_role(Role::Admin)?;
     let (bound, free): (Vec<VmView>, Vec<VmView>) = vms::all(ask)
         .filter(|vm| vm.node.as_ref() == Some(node) && vm.power == Power::On)
         .partition(|vm| vm.spec.placement.nodes == std::slice::from_ref(node));
     let mut stops = Vec::new();
     for vm in &bound {
         vms::label(ask, vm, AUTOSTART, Some("yes")).await?;
-        stops.push(ask.send("PATCH", &vms::path(vm, ""), json!({"power": "off"})).await?);
+        stops.push(ask.send(endpoints::change_vm(&vm.name), json!({"power": "off"})).await?);
     }
     for (stop, vm) in stops.iter().zip(&bound) {
         ask.wait(stop).await?;
-        settled(ask.api(), vm.name.as_str()).await;
+        ask.backend.wait_until_settled(vm.name.as_str()).await;
     }
     let is_live = free.iter().any(|vm| labels::get(&vm.spec, METHOD).is_some());
     let request = json!({"fallback": if is_live { "stay" } else { "restart" }});
-    let reply = ask.send("POST", &format!("/v1/nodes/{node}/drain"), request).await;
+    let reply = ask.send(endpoints::drain_node(node), request).await;
     if reply.is_err() {
         for vm in &bound {
             start(ask, vm).await?;
@@ -173,7 +176,7 @@ async fn flush(ask: &Ask, node: &NodeName) -> Result<&'static str, Failure> {
 
 /// Ends the drain of a node, starts the VMs that have waited for it, and moves the others back.
 async fn ready(ask: &Ask, node: &NodeName) -> Result<&'static str, Failure> {
-    let done = ask.send("POST", &format!("/v1/nodes/{node}/undrain"), Value::Null).await?;
+    let done = ask.send(endpoints::undrain_node(node), Value::Null).await?;
     let mut problems = Vec::new();
     for vm in vms::all(ask).collect::<Vec<_>>() {
         problems.extend(bring_back(ask, &vm, node).await.err().map(|why| why.to_string()));
@@ -186,7 +189,7 @@ async fn ready(ask: &Ask, node: &NodeName) -> Result<&'static str, Failure> {
 
 async fn bring_back(ask: &Ask, vm: &VmView, node: &NodeName) -> Result<(), Failure> {
     if labels::get(&vm.spec, LAST_NODE) == Some(node.as_str()) {
-        let reply = ask.send("POST", &vms::path(vm, "/move"), json!({"to": node})).await?;
+        let reply = ask.send(endpoints::move_vm(&vm.name), json!({"to": node})).await?;
         vms::label(ask, vm, LAST_NODE, None).await?;
         ask.follow(&reply).await?;
     } else if vm.node.as_ref() != Some(node) {
@@ -197,7 +200,7 @@ async fn bring_back(ask: &Ask, vm: &VmView, node: &NodeName) -> Result<(), Failu
 
 /// Starts a VM, and removes its label [`AUTOSTART`].
 async fn start(ask: &Ask, vm: &VmView) -> Result<(), Failure> {
-    let reply = ask.send("PATCH", &vms::path(vm, ""), json!({"power": "on"})).await?;
+    let reply = ask.send(endpoints::change_vm(&vm.name), json!({"power": "on"})).await?;
     vms::label(ask, &reply.json()?, AUTOSTART, None).await?;
     ask.follow(&reply).await.map(drop)
 }

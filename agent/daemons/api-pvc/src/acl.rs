@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 use trilith_cluster::networks::api::NewAclRule;
+use trilith_endpoints as endpoints;
 use trilith_pvc::acl;
 use trilith_types::networks::acl::Direction;
 
@@ -40,17 +41,12 @@ async fn add(ask: Ask) -> Answer {
     let before = ask
         .parsed("order")?
         .and_then(|at| Some(network.rules(rule.direction).nth(at)?.name.clone()));
-    ask.send(
-        "POST",
-        &format!("/v1/networks/{}/acl", network.name),
-        json!(NewAclRule { rule, before }),
-    )
-    .await?;
+    ask.send(endpoints::add_acl_rule(&network.name), json!(NewAclRule { rule, before })).await?;
     Ok(message(format!("The rule {name} applies to new connections.")))
 }
 
 async fn remove(ask: Ask) -> Answer {
     let (network, name) = (&find(&ask)?.name, acl::name(ask.name(1))?);
-    ask.send("DELETE", &format!("/v1/networks/{network}/acl/{name}"), Value::Null).await?;
+    ask.send(endpoints::remove_acl_rule(network, &name), Value::Null).await?;
     Ok(message(format!("The rule {name} is removed.")))
 }

@@ -1,12 +1,12 @@
 //! `/storage/ceph/volume`: volumes. PVC makes no difference between these, the own disks of VMs, and those of mirrors.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use serde_json::{Value, json};
 use trilith_cluster::vms::api::VmView;
 use trilith_cluster::vms::pools::PoolList;
 use trilith_cluster::vms::volume::{Volume, VolumeState, VolumeView};
+use trilith_endpoints as endpoints;
 use trilith_pvc::imports::Import;
 use trilith_pvc::names;
 use trilith_types::names::VolumeName;
@@ -14,12 +14,9 @@ use trilith_types::vms::Spec;
 
 use super::{Answer, Ask, Route, instead, message, pools, receive, route, snapshots, vms};
 use crate::failure::Failure;
-use crate::records::{Handle, Records, State};
 
 /// The size of the objects of a volume, as a power of two.
 const ORDER: u8 = 22;
-/// The time between two checks that the removal of a volume still makes progress.
-const PERIOD: Duration = Duration::from_mins(10);
 
 pub(super) fn routes() -> Vec<Route> {
     // After its first changed blocks, a sending cluster repeats their arguments in every request.
@@ -140,7 +137,7 @@ async fn has_room(ask: &Ask, pool: &str, more: u64) -> Result<(), Failure> {
     if ask.is("force") || ask.is("force_flag") {
         return Ok(());
     }
-    let PoolList { pools } = ask.get("/v1/pools").await?;
+    let PoolList { pools } = ask.get(endpoints::list_pools()).await?;
     if pools
         .iter()
         .any(|it| it.name == pool && it.used.saturating_add(more) > (it.used + it.free) / 5 * 4)
@@ -177,7 +174,8 @@ async fn clone(ask: Ask) -> Answer {
 }
 
 async fn add(ask: &Ask, request: Value) -> Answer {
-    let VolumeView { id, name, .. } = ask.send("POST", "/v1/volumes", request).await?.json()?;
+    let VolumeView { id, name, .. } =
+        ask.send(endpoints::create_volume(), request).await?.json()?;
     pools::join(ask, ask.name_or(0, "pool")?, &id).await?;
     Ok(message(format!("The volume {name} is created.")))
 }
@@ -187,7 +185,7 @@ async fn change(ask: Ask) -> Answer {
         (Some(size), None) => resize(&ask, &named(&ask), names::size(size)?).await,
         (None, Some(name)) => {
             let (old, name) = (&find(&ask, &named(&ask))?.name, new_name(&ask, name)?);
-            ask.send("POST", &format!("/v1/volumes/{old}/rename"), json!({"name": name})).await?;
+            ask.send(endpoints::rename_volume(old), json!({"name": name})).await?;
             Ok(message(format!("The volume {old} is {name} now.")))
         }
         _ => Err(Failure::bad("give either new_size or new_name")),
@@ -203,12 +201,12 @@ async fn resize(ask: &Ask, source: &str, size: u64) -> Answer {
         has_room(ask, disk.pool(), size.saturating_sub(disk.size)).await?;
         disk.size = size;
         let change = json!({"spec": vm.spec}).to_string();
-        ask.wait(&ask.forward("PATCH", &vms::path(&vm, ""), &vm.version, change.into()).await?)
-            .await?;
+        let call = endpoints::change_vm(&vm.name);
+        ask.wait(&ask.forward(call.target(), &vm.version, change.into()).await?).await?;
     } else {
         let volume = find(ask, source)?;
         has_room(ask, &volume.pool, size.saturating_sub(volume.size)).await?;
-        ask.send("PATCH", &format!("/v1/volumes/{}", volume.name), json!({"size": size})).await?;
+        ask.send(endpoints::resize_volume(&volume.name), json!({"size": size})).await?;
     }
     Ok(message(format!("{source} has {} now.", names::shown_size(size))))
 }
@@ -221,66 +219,9 @@ async fn delete(ask: Ask) -> Answer {
 /// Deletes a volume with its snapshots, and waits until its name is free.
 pub(super) async fn purge(ask: &Ask, name: &VolumeName) -> Result<(), Failure> {
     let snapshots = ask.records.volumes.get(name.as_str()).map(|it| snapshots::of(ask, &it.value));
-    ask.send("DELETE", &format!("/v1/volumes/{name}"), Value::Null).await?;
+    ask.send(endpoints::delete_volume(name), Value::Null).await?;
     for (_, it) in snapshots.unwrap_or_default() {
-        ask.send("DELETE", &format!("/v1/volumes/{}", it.name), Value::Null).await?;
+        ask.send(endpoints::delete_volume(&it.name), Value::Null).await?;
     }
-    removed(&ask.api().records, name.as_str()).await
-}
-
-/// Waits for the removal of a volume. The controller records a problem if it fails or makes no progress.
-async fn removed(records: &Handle, name: &str) -> Result<(), Failure> {
-    let is_gone = |state: &State| {
-        state.as_ref().is_ok_and(|it| {
-            it.volumes.get(name).is_none_or(|it| it.value.state() != VolumeState::Deleting)
-        })
-    };
-    let advances = |it: &Records| {
-        it.has_controller && it.volumes.get(name).is_some_and(|it| it.value.problem.is_none())
-    };
-    loop {
-        records.wait(PERIOD, is_gone).await;
-        let state = records.state();
-        if is_gone(&state) {
-            return Ok(());
-        }
-        if !state.as_deref().is_ok_and(advances) {
-            return Err(Failure::conflict(format!(
-                "the volume {name} is not removed yet: see `trilith volume list`"
-            )));
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::sync::Arc;
-
-    use trilith_cluster::records::{Snapshot, Versioned};
-    use trilith_cluster::vms::PURGED;
-
-    use super::*;
-
-    fn removing(problem: Option<&str>) -> Records {
-        let value: Volume = serde_json::from_value(json!({
-            "format": 1, "id": "0d0d7e3e-6b0e-4d7b-9b43-8c2e54f8a9c2", "name": "data",
-            "size": 1 << 30, "pool": "machines", "complete": true, "created": 7, "creator": "admin",
-            "kept_until": PURGED, "problem": problem,
-        }))
-        .unwrap();
-        let volumes = [("data".to_owned(), Versioned { value, version: 1, created: 1 })].into();
-        Snapshot { volumes, has_controller: true, ..Snapshot::default() }.into()
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_removal_is_awaited_as_long_as_it_has_no_problem() {
-        use futures_util::FutureExt as _;
-        for problem in [None, Some("Ceph does not answer")] {
-            let (sender, records) = Handle::changing(removing(problem));
-            let later = tokio::time::sleep(Duration::from_hours(5));
-            let remove = later.map(|()| sender.send(Ok(Arc::default())).unwrap());
-            let (done, ()) = tokio::join!(removed(&records, "data"), remove);
-            assert_eq!(done.is_ok(), problem.is_none());
-        }
-    }
+    ask.backend.wait_until_removed(name.as_str()).await
 }
