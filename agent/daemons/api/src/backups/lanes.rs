@@ -110,12 +110,10 @@ async fn beat(run: &Run, series: &str) -> Infallible {
 
 /// Waits on the leader until all items are copied, and takes those of silent lanes back.
 pub(super) async fn lead(run: &Run) -> Result<(), Stop> {
-    // An earlier release drops the claims when it cancels a job.
-    let is_over = |job: &Job| job.has_copied() || job.is_cancelled && job.copies.is_none();
-    let waits = |records: &Records| run.present(records).is_ok_and(|job| !is_over(&job));
+    let waits = |records: &Records| run.present(records).is_ok_and(|job| !job.has_copied());
     loop {
         let job = run.writer.records().and_then(|it| run.present(&it)).map_err(Stop::lost)?;
-        if is_over(&job) {
+        if job.has_copied() {
             return Ok(());
         }
         let ends = run.writer.api.records.wait(Duration::MAX, |it| !it.as_deref().is_ok_and(waits));

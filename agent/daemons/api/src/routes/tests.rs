@@ -31,6 +31,9 @@ mod tickets; // tickets for consoles
 mod volumes; // volumes and their VMs
 mod web; // files, cookies, origins and WebSockets of browsers
 
+/// The newest format that the nodes of release 0.3 know.
+const FORMAT_OF_0_3: u16 = 13;
+
 /// `TRILITH_BLESS=1` writes the document again.
 #[test]
 fn openapi_document_is_the_one_in_the_repository() {

@@ -6,7 +6,6 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use trilith_cluster::access::sign_ins::LIFETIME;
 use trilith_cluster::records::Transaction;
-use trilith_cluster::records::format::THIRTEENTH;
 use trilith_config::secrets::Secret;
 use trilith_endpoints::{Declaration as _, set_cookie};
 
@@ -35,13 +34,10 @@ pub(super) fn to_header(headers: &mut HeaderMap) -> bool {
     true
 }
 
-/// Exchanges a token for a cookie with a sign-in. The cookie gets the given token if that is a sign-in already, or while
-/// some nodes do not know sign-ins.
+/// Exchanges a token for a cookie with a sign-in. The cookie gets the given token if that is a sign-in already.
 pub(crate) async fn sign_in(call: Call, headers: HeaderMap) -> Result<Response, Failure> {
-    let (api, records) = (&call.api, call.api.records()?);
-    let is_known = api.cluster(&records).require(THIRTEENTH).is_ok();
-    let holder = call.client.token_holder().filter(|_| is_known);
-    let new = match holder {
+    let api = &call.api;
+    let new = match call.client.token_holder() {
         _ if call.plan => return Ok(StatusCode::NO_CONTENT.into_response()),
         Some(holder) => {
             api.may_change(&call.uri)?;

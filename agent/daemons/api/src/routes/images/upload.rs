@@ -6,7 +6,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use tracing::warn;
 use trilith_cluster::records::Transaction;
-use trilith_cluster::records::format::{FORMAT, THIRTEENTH};
+use trilith_cluster::records::format::FORMAT;
 use trilith_cluster::vms::Image;
 use trilith_cluster::vms::changes::images;
 use trilith_cluster::vms::file::SOURCE;
@@ -32,7 +32,7 @@ pub(crate) async fn put(
 ) -> Result<Response, Failure> {
     let name = ImageName::try_from(name).map_err(|error| Failure::bad(error.to_string()))?;
     images::is_free(&call.records()?.snapshot, &name)?;
-    let (volumes, source) = (names(&name), source(&call, &headers)?);
+    let (volumes, source) = (names(&name), source(&headers)?);
     if let Some(mut sparse) = Sparse::of(&headers)? {
         let claim = sparse.begin(&call, &volumes).await?;
         if call.plan {
@@ -55,12 +55,11 @@ pub(crate) async fn put(
     Call::finish(store(call, (name, source), claim, true, fill)).await.map(created)
 }
 
-fn source(call: &Call, headers: &HeaderMap) -> Result<Option<Sha256>, Failure> {
+fn source(headers: &HeaderMap) -> Result<Option<Sha256>, Failure> {
     let Some(value) = headers.get(SOURCE) else { return Ok(None) };
     let digest = Sha256::try_from(value.to_str().unwrap_or_default().to_owned())
         .map_err(|error| Failure::bad(format!("`Trilith-Source`: {error}")))?;
-    let records = call.records()?;
-    Ok(call.api.cluster(&records).require(THIRTEENTH).is_ok().then_some(digest))
+    Ok(Some(digest))
 }
 
 fn created(image: Image) -> Response {

@@ -79,10 +79,12 @@ async fn a_repeated_request_gets_the_first_task() {
 
 #[tokio::test]
 async fn new_settings_wait_until_all_nodes_know_them() {
-    for (notes, expected) in [("", 200), ("new", 409)] {
+    for (revision, expected) in [(2, 200), (3, 409)] {
         let mut records = records();
-        report(&mut records, 2).format = 0;
-        let body = json!({"spec": {"memory": 1 << 30, "notes": notes}});
+        for node in [1, 2] {
+            report(&mut records, node).format = FORMAT_OF_0_3;
+        }
+        let body = json!({"spec": {"memory": 1 << 30, "hardware": {"revision": revision}}});
         let (code, _, answer) = call(records, "PATCH /v1/vms/web01?plan=true", ANY, &body).await;
         assert_eq!(code, expected, "{answer}");
     }

@@ -3,7 +3,6 @@ use std::time::Duration;
 use axum::http::request::Builder;
 use tokio::time::{Instant, advance, timeout};
 use trilith_cluster::access::people::codes;
-use trilith_cluster::records::format::THIRTEENTH;
 use trilith_config::secrets::sealing::Sealer;
 
 use super::access::bearer;
@@ -28,7 +27,7 @@ impl Site {
     fn new() -> Self {
         let mut records = records();
         for node in [1, 2] {
-            report(&mut records, node).format = THIRTEENTH;
+            report(&mut records, node).format = FORMAT_OF_0_3;
         }
         Self::with(Handle::in_memory(records))
     }

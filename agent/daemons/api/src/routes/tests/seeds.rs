@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use trilith_cluster::records::format::{FOURTEENTH, THIRTEENTH};
+use trilith_cluster::records::format::FOURTEENTH;
 use trilith_config::secrets::sealing::Sealer;
 
 use super::*;
@@ -40,7 +40,7 @@ async fn digest_depends_on_the_key_and_viewers_get_none() {
 
 #[tokio::test(start_paused = true)]
 async fn old_label_gets_the_key_once_all_nodes_are_upgraded() {
-    for format in [THIRTEENTH, FOURTEENTH] {
+    for format in [FORMAT_OF_0_3, FOURTEENTH] {
         let api = coordinator("key", format);
         let work = crate::seed::digests::convert(Arc::clone(&api));
         tokio::time::timeout(Duration::from_secs(5), work).await.unwrap_err();

@@ -55,12 +55,3 @@ async fn a_volume_is_used_by_one_vm_and_only_while_it_is_ready() {
         assert_eq!(code, expected, "{line} {body}: {answer}");
     }
 }
-
-#[tokio::test]
-async fn a_volume_is_attached_only_when_all_nodes_know_its_format() {
-    let mut records = with_volumes();
-    report(&mut records, 2).format = 2;
-    let line = "PUT /v1/vms/web02/volumes/free?plan=true";
-    let (_, _, problem) = call(records, line, ANY, &json!(null)).await;
-    assert!(problem["detail"].as_str().unwrap().contains("newer release on hv2"), "{problem}");
-}

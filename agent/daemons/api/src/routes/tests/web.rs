@@ -44,12 +44,19 @@ pub(super) fn cookie(token: &str) -> Builder {
 }
 
 #[tokio::test]
-async fn the_cookie_has_the_token_itself_while_nodes_have_older_releases() {
+async fn a_token_gets_a_cookie_with_a_sign_in() {
+    let (stored, [_, user, ..]) = with_tokens();
+    let coordinator = Api::new(api(1, records()).settings.clone(), None, Handle::in_memory(stored));
+    let request = bearer(&user).method("POST").uri("/sign-in").body(Body::empty()).unwrap();
+    let (_, headers, _) = Box::pin(answer_of(layered(coordinator, 0), None, request)).await;
+    let (pair, attributes) = headers["set-cookie"].to_str().unwrap().split_once("; ").unwrap();
+    assert_ne!(pair.strip_prefix("__Host-trilith=").unwrap(), user);
+    assert_eq!(attributes, "Max-Age=43200; Path=/; Secure; HttpOnly; SameSite=Strict");
+}
+
+#[tokio::test]
+async fn a_cookie_has_the_rights_of_its_token_and_is_removed_at_the_sign_out() {
     let (_, [_, user, ..]) = with_tokens();
-    let signed = answer(bearer(&user).method("POST").uri("/sign-in")).await;
-    let expected =
-        format!("__Host-trilith={user}; Max-Age=43200; Path=/; Secure; HttpOnly; SameSite=Strict");
-    assert_eq!(signed.headers()["set-cookie"], *expected);
     let identity = answer(cookie(&user).uri("/v1/identity")).await.into_body();
     assert_eq!(to_bytes(identity, 99).await.unwrap(), r#"{"name":"token:user","role":"user"}"#);
     assert_eq!(answer(cookie(&user).method("DELETE").uri("/v1/vms/web01")).await.status(), 403);
