@@ -9,11 +9,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use age::secrecy::ExposeSecret as _;
-use serde_yaml::Value;
 use tempfile::TempDir;
 use trilith_config::bundle::Bundle;
 use trilith_config::recovery::Kit;
 use trilith_repository::{Folder, Meter, Repository};
+use trilith_types::yaml::{self, Value};
 
 /// A folder with two identities of age, `old` and `new`, and their recipients in `old.pub` and `new.pub`.
 struct Owner(TempDir);
@@ -62,7 +62,7 @@ impl Owner {
         let key = fs::read_to_string(self.at(identity)).unwrap();
         let identity: age::x25519::Identity = key.parse().unwrap();
         let text = age::decrypt(&identity, &fs::read(self.at(path)).unwrap()).unwrap();
-        let mut content: Value = serde_yaml::from_slice(&text).unwrap();
+        let mut content: Value = yaml::from_slice(&text).unwrap();
         assert_eq!(content["recipients"][0].as_str(), Some(&*identity.to_public().to_string()));
         content["recipients"] = Value::Null;
         content
@@ -157,7 +157,7 @@ fn a_new_cluster_file_has_the_owners_ssh_key() {
     fs::create_dir(owner.at(".ssh")).unwrap();
     fs::write(owner.at(".ssh/id_ed25519.pub"), key).unwrap();
     owner.run("cluster init attic --recipients-file old.pub", "").unwrap();
-    let file: Value = serde_yaml::from_slice(&fs::read(owner.at("cluster.yaml")).unwrap()).unwrap();
+    let file: Value = yaml::from_slice(&fs::read(owner.at("cluster.yaml")).unwrap()).unwrap();
     assert_eq!(file["ssh"]["keys"][1].as_str(), Some(key));
 }
 

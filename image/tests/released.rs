@@ -10,7 +10,6 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::{fs, io};
 
-use serde_yaml::Value;
 use trilith_cluster::backups::{Header, State};
 use trilith_cluster::records::format;
 use trilith_cluster::vms::{NodeVms, Vm};
@@ -18,6 +17,7 @@ use trilith_config::bundle::Bundle;
 use trilith_config::secrets::services::{Entry, LibvirtUse};
 use trilith_repository::{BLOCK, Folder, Meter, Repository, Source, Store as _};
 use trilith_types::backups::Keep;
+use trilith_types::yaml::{self, Value};
 
 fn released(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/released/511b983").join(name)
@@ -71,7 +71,7 @@ fn bundles_from_a_released_secrets_file_keep_all_secrets() {
             &[&["cluster", "bundle", file][..], &node, &identity, &["--output", output]].concat(),
         );
         let [old, new] = [&released(&format!("node{}.yaml", node[1])), Path::new(output)]
-            .map(|path| serde_yaml::from_str::<Value>(&fs::read_to_string(path).unwrap()).unwrap());
+            .map(|path| yaml::from_str::<Value>(&fs::read_to_string(path).unwrap()).unwrap());
         assert_kept(&old["secrets"], &new["secrets"], "");
     }
 }

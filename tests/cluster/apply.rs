@@ -6,11 +6,11 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use serde_yaml::Value;
 use trilith_tests::command::{attempt, run};
 use trilith_tests::lab::{Container, Lab, Spec};
 use trilith_tests::quorums::{PATIENCE, all_formed, start};
 use trilith_tests::scenarios::Scenarios;
+use trilith_types::yaml::{self, Value};
 
 use crate::say;
 
@@ -93,7 +93,7 @@ fn the_id_of_a_removed_node_needs_a_confirmation(lab: &Lab) -> Result<()> {
 
 /// Changes a value of the cluster file's upstream network, and returns the file before.
 fn upstream(lab: &Lab, change: impl FnOnce(&mut Value)) -> Result<Value> {
-    let before = serde_yaml::from_str(&lab.cluster().text()?)?;
+    let before = yaml::from_str(&lab.cluster().text()?)?;
     lab.cluster().edit(|file| change(&mut file["networks"]["upstream"]["ipv4"]))?;
     Ok(before)
 }

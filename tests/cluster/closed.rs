@@ -10,11 +10,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use serde_yaml::Value;
 use trilith_config::cluster_file::{NetworkName, Role};
 use trilith_tests::command::{output, run};
 use trilith_tests::lab::{Container, Cut, Lab};
 use trilith_tests::quorums::{PATIENCE, address, all_formed, leader, subject};
+use trilith_types::yaml::{self, Value};
 
 /// Ports open to all hosts on the upstream network: SSH, the API, and the agent's port for operators. The other core
 /// networks have none.
@@ -230,7 +230,7 @@ fn no_secret_can_be_read(lab: &Lab, node: &Container<'_>) -> Result<()> {
 /// Every secret in a node's bundle.
 pub(crate) fn secrets_of(lab: &Lab, node: &Container<'_>) -> Result<Vec<String>> {
     let bundle = lab.cluster().bundle(node.config()?.id.into())?;
-    let bundle: Value = serde_yaml::from_str(&bundle)?;
+    let bundle: Value = yaml::from_str(&bundle)?;
     let mut secrets = Vec::new();
     collect(&bundle["secrets"], "", &mut secrets);
     ensure!(secrets.len() > 5, "{}: too few secrets to search for: {}", node.name(), secrets.len());

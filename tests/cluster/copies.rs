@@ -3,12 +3,12 @@
 use std::fs;
 
 use anyhow::{Context as _, Result, ensure};
-use serde_yaml::Value;
 use tempfile::NamedTempFile;
 use trilith_protocol::discover::copies::FOUR;
 use trilith_tests::artifact;
 use trilith_tests::lab::{Container, Lab, Spec};
 use trilith_tests::quorums::{PATIENCE, ceph, start};
+use trilith_types::yaml::{self, Value};
 
 mod shutdown; // either server has all data after a shutdown of the site
 
@@ -38,13 +38,12 @@ fn two_servers_write_two_copies_while_one_is_off() -> Result<()> {
 
 fn site() -> Result<Lab> {
     let text = fs::read_to_string(artifact::cluster("../warnings/witness.yaml"))?;
-    let mut file: Value = serde_yaml::from_str(&text)?;
-    file["ceph"] = serde_yaml::from_str::<Value>(FOUR)?["ceph"].clone();
-    file["node_defaults"]["osds"] = serde_yaml::from_str(
-        "[{disk: {id: lab-osd0}, class: ssd}, {disk: {id: lab-osd1}, class: ssd}]",
-    )?;
+    let mut file: Value = yaml::from_str(&text)?;
+    file["ceph"] = yaml::from_str::<Value>(FOUR)?["ceph"].clone();
+    file["node_defaults"]["osds"] =
+        yaml::from_str("[{disk: {id: lab-osd0}, class: ssd}, {disk: {id: lab-osd1}, class: ssd}]")?;
     let path = NamedTempFile::new()?;
-    fs::write(&path, serde_yaml::to_string(&file)?)?;
+    fs::write(&path, yaml::to_string(&file)?)?;
     Lab::tied(&Spec { cluster: path.path().to_owned(), ..Spec::sample()? })
 }
 

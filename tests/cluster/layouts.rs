@@ -3,12 +3,12 @@
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
-use serde_yaml::Value;
 use trilith_tests::artifact;
 use trilith_tests::command::run;
 use trilith_tests::lab::{Cut, Lab, Spec};
 use trilith_tests::quorums::{PATIENCE, all_formed, ceph, form, start, subject};
 use trilith_types::status::State;
+use trilith_types::yaml::Value;
 
 use crate::apply::apply;
 use crate::say;

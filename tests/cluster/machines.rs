@@ -8,12 +8,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail, ensure};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use serde_yaml::Value;
 use trilith_tests::counter::disk;
 use trilith_tests::lab::{Container, Lab, Spec};
 use trilith_tests::quorums::{PATIENCE, ceph, coordinators, start, subject};
 use trilith_tests::scenarios::Scenarios;
 use trilith_types::status::{NodeStatus, State};
+use trilith_types::yaml::{self, Value};
 
 use crate::disks::{
     Disk, an_osd_that_crashes_stays_down_until_it_is_started,
@@ -222,7 +222,7 @@ fn old_crash_dumps_are_removed(lab: &Lab) -> Result<()> {
 /// The key for VM disks in the node's bundle, and the UUID of its libvirt secret.
 fn storage(lab: &Lab, node: &Container<'_>) -> Result<(String, String)> {
     let bundle = lab.cluster().bundle(node.config()?.id.into())?;
-    let bundle: Value = serde_yaml::from_str(&bundle)?;
+    let bundle: Value = yaml::from_str(&bundle)?;
     let ceph = &bundle["secrets"]["ceph"];
     let key = ceph["keys"]["client.libvirt"].as_str().context("no key")?;
     let uuid = ceph["libvirt_uuid"].as_str().context("no UUID")?;

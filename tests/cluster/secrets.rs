@@ -9,6 +9,7 @@ use trilith_tests::cluster::Cluster;
 use trilith_tests::lab::{Container, Lab, Spec};
 use trilith_tests::quorums::PATIENCE;
 use trilith_types::status::{NodeStatus, State};
+use trilith_types::yaml;
 
 /// The longest time from power-on until the agent has read its bundle and the network has converged.
 const BOOT: Duration = Duration::from_mins(1);
@@ -141,12 +142,12 @@ fn others_cannot_be_added_to_one_coordinator(lab: &Lab, node: &Container<'_>) ->
 /// A forged bundle: the node's own bundle with authority, certificates and keys of another cluster, signed by that
 /// cluster. It names this node and this cluster.
 fn forged(own: &str, other: &Cluster) -> Result<String> {
-    let mut bundle: serde_yaml::Value = serde_yaml::from_str(own)?;
-    let theirs: serde_yaml::Value = serde_yaml::from_str(&other.bundle(1)?)?;
+    let mut bundle: yaml::Value = yaml::from_str(own)?;
+    let theirs: yaml::Value = yaml::from_str(&other.bundle(1)?)?;
     for part in ["identity", "named"] {
         bundle["secrets"][part] = theirs["secrets"][part].clone();
     }
-    other.sign(&serde_yaml::to_string(&bundle)?)
+    other.sign(&yaml::to_string(&bundle)?)
 }
 
 /// A new server with an incomplete bundle starts no service, and reports the wrong secret.
@@ -204,10 +205,10 @@ fn nothing_is_started(node: &Container<'_>, status: &NodeStatus) -> Result<()> {
 
 /// Replaces certificate and key of a bundle by those of another one.
 fn with_certificate_of(bundle: &str, other: &str) -> Result<String> {
-    let mut bundle: serde_yaml::Value = serde_yaml::from_str(bundle)?;
-    let other: serde_yaml::Value = serde_yaml::from_str(other)?;
+    let mut bundle: yaml::Value = yaml::from_str(bundle)?;
+    let other: yaml::Value = yaml::from_str(other)?;
     for part in ["certificate", "key"] {
         bundle["secrets"]["identity"][part] = other["secrets"]["identity"][part].clone();
     }
-    Ok(serde_yaml::to_string(&bundle)?)
+    Ok(yaml::to_string(&bundle)?)
 }

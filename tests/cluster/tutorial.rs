@@ -9,7 +9,6 @@ use std::process::Command;
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use serde_yaml::Value;
 use tempfile::NamedTempFile;
 use trilith_cluster::backups::Backup;
 use trilith_tests::api::{prepare, trilith};
@@ -20,6 +19,7 @@ use trilith_tests::quorums::{PATIENCE, start, within};
 use trilith_tests::receivers::{PASSWORD, Receivers};
 use trilith_tests::scenarios::Scenarios;
 use trilith_tests::{artifact, counter};
+use trilith_types::yaml::{self, Value};
 
 use crate::vms::{node, vm};
 use page::Page;
@@ -75,7 +75,7 @@ fn with_all_nodes(main_parts: &Value) -> Result<Value> {
         let mut node = main_parts["nodes"][0].clone();
         node["id"] = id.into();
         node["name"] = format!("hv{id}").into();
-        node["match"] = serde_yaml::from_str(&format!("{{mac: ['{mac}'], serial: S{id}}}"))?;
+        node["match"] = yaml::from_str(&format!("{{mac: ['{mac}'], serial: S{id}}}"))?;
         node["links"]["lan"]["nic"]["mac"] = mac.into();
         node["system_disk"]["serial"] = format!("S{id}A").into();
         nodes.push(node);
@@ -87,24 +87,24 @@ fn with_all_nodes(main_parts: &Value) -> Result<Value> {
 
 /// Creates a lab from the page's cluster file. It has the target for backups already, because it creates disks only now.
 fn create_lab(file: &Value) -> Result<Lab> {
-    let text = serde_yaml::to_string(file)?.replace("192.168.10.", "10.30.0.");
-    let mut file: Value = serde_yaml::from_str(&text)?;
+    let text = yaml::to_string(file)?.replace("192.168.10.", "10.30.0.");
+    let mut file: Value = yaml::from_str(&text)?;
     for node in file["nodes"].as_sequence_mut().context("the file has no nodes")? {
         let keys = node.as_mapping_mut().context("a node has no keys")?;
         keys.remove("match");
         keys.remove("system_disk");
-        node["osds"] = serde_yaml::from_str(
+        node["osds"] = yaml::from_str(
             "[{disk: {id: lab-osd0}, class: ssd}, {disk: {id: lab-osd1}, class: ssd}]",
         )?;
     }
     file["backups"]["targets"]["nas"] = target()?;
     let path = NamedTempFile::new()?;
-    fs::write(&path, serde_yaml::to_string(&file)?)?;
+    fs::write(&path, yaml::to_string(&file)?)?;
     Lab::tied(&Spec { cluster: path.path().to_owned(), declines: false, ..Spec::sample()? })
 }
 
 fn target() -> Result<Value> {
-    Ok(serde_yaml::from_str(&format!("{{disk: {DISK}, node: 1}}"))?)
+    Ok(yaml::from_str(&format!("{{disk: {DISK}, node: 1}}"))?)
 }
 
 /// Replaces the top-level keys of a cluster file by those of a block on the page.
@@ -132,9 +132,9 @@ impl Reader<'_> {
         self.enter("trilith cluster init", "--passphrase-file passphrase")?;
         self.folder = self.home.join("attic");
         let path = self.folder.join("cluster.yaml");
-        let mut edited: Value = serde_yaml::from_str(&fs::read_to_string(&path)?)?;
+        let mut edited: Value = yaml::from_str(&fs::read_to_string(&path)?)?;
         replace_sections(&mut edited, file);
-        fs::write(path, serde_yaml::to_string(&edited)?)?;
+        fs::write(path, yaml::to_string(&edited)?)?;
         self.enter("trilith config check", "")
     }
 

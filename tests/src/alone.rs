@@ -3,8 +3,8 @@
 use std::fs;
 
 use anyhow::{Result, ensure};
-use serde_yaml::Value;
 use tempfile::NamedTempFile;
+use trilith_types::yaml::{self, Value};
 
 use crate::api::{ask, trilith};
 use crate::artifact;
@@ -14,16 +14,14 @@ use crate::quorums::{PATIENCE, start};
 /// Creates a lab with the settings of `trilith cluster init --servers 1` and two disks in each node. `change` edits its
 /// cluster file. The nodes are off.
 pub fn prepare(spec: Spec, change: impl FnOnce(&mut Value) -> Result<()>) -> Result<Lab> {
-    let mut file: Value =
-        serde_yaml::from_str(&fs::read_to_string(artifact::cluster("lab.yaml"))?)?;
+    let mut file: Value = yaml::from_str(&fs::read_to_string(artifact::cluster("lab.yaml"))?)?;
     change(&mut file)?;
     file["coordinators"] = vec![1].into();
-    file["ceph"] = serde_yaml::from_str("{failure_domain: osd, pool: {size: 2}}")?;
-    file["node_defaults"]["osds"] = serde_yaml::from_str(
-        "[{disk: {id: lab-osd0}, class: ssd}, {disk: {id: lab-osd1}, class: ssd}]",
-    )?;
+    file["ceph"] = yaml::from_str("{failure_domain: osd, pool: {size: 2}}")?;
+    file["node_defaults"]["osds"] =
+        yaml::from_str("[{disk: {id: lab-osd0}, class: ssd}, {disk: {id: lab-osd1}, class: ssd}]")?;
     let path = NamedTempFile::new()?;
-    fs::write(&path, serde_yaml::to_string(&file)?)?;
+    fs::write(&path, yaml::to_string(&file)?)?;
     Lab::tied(&Spec { cluster: path.path().to_owned(), ..spec })
 }
 

@@ -7,6 +7,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result};
 use tempfile::TempDir;
+use trilith_types::yaml;
 
 use crate::artifact::{self, program};
 use crate::cluster::Cluster;
@@ -52,7 +53,7 @@ impl Lan {
     pub fn with_ipv6() -> Result<Self> {
         let lan = Self::without_disks()?;
         let upstream =
-            serde_yaml::from_str("{link: lan, ipv6: {subnet: 'fd10::/64', gateway: 'fd10::fe'}}")?;
+            yaml::from_str("{link: lan, ipv6: {subnet: 'fd10::/64', gateway: 'fd10::fe'}}")?;
         lan.cluster.edit(|file| file["networks"]["upstream"] = upstream)?;
         Ok(Self { cluster: Cluster::sample(&lan.cluster.file())?, ..lan })
     }

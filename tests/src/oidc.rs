@@ -4,6 +4,7 @@ use std::fs::File;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use trilith_types::yaml;
 
 use crate::artifact;
 use crate::command::run;
@@ -44,7 +45,7 @@ impl Provider {
             );
             std::thread::sleep(AGAIN);
         }
-        let oidc = serde_yaml::to_value(serde_json::json!({
+        let oidc = yaml::to_value(serde_json::json!({
             "issuer": ISSUER,
             "client_id": "trilith",
             "secret": "oidc",

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use age::secrecy::ExposeSecret as _;
 use anyhow::{Context as _, Result, anyhow, ensure};
-use serde_yaml::Value;
 use tempfile::TempDir;
 use trilith_lifecycle::release::{Manifest, Part};
 use trilith_types::version::Version;
+use trilith_types::yaml::{self, Value};
 
 use crate::artifact;
 use crate::command::{output, run};
@@ -236,7 +236,7 @@ impl Operator {
         let identity: age::x25519::Identity =
             identity.parse().map_err(|reason| anyhow!("the age identity: {reason}"))?;
         let keys = age::decrypt(&identity, &fs::read(self.at("keys/online.age"))?)?;
-        let keys: Value = serde_yaml::from_slice(&keys)?;
+        let keys: Value = yaml::from_slice(&keys)?;
         let pair = keys["db"].as_sequence().and_then(|all| all.last()).context("no db key")?;
         let text = |name: &str| pair[name].as_str().with_context(|| format!("db has no {name}"));
         sign(program, text("key")?, text("certificate")?)

@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::{Context as _, Result};
-use serde_yaml::Value;
+use trilith_types::yaml::{self, Value};
 
 use crate::api::prepare;
 use crate::artifact;
@@ -29,22 +29,20 @@ pub fn site(name: &str, subnet: &str, nodes: usize, spec: Spec) -> Result<Lab> {
     let folder = tempfile::tempdir_in(artifact::target())?;
     let cluster = folder.path().join(name);
     let mut file: Value =
-        serde_yaml::from_str(&fs::read_to_string(&spec.cluster)?.replace("10.30.", subnet))?;
+        yaml::from_str(&fs::read_to_string(&spec.cluster)?.replace("10.30.", subnet))?;
     file["cluster"]["name"] = name.into();
     file["nodes"].as_sequence_mut().context("no nodes")?.truncate(nodes);
-    file["links"]["lan"] = serde_yaml::from_str("bridge: {ports: []}")?;
-    file["vm_networks"] = serde_yaml::from_str("trunks: {lan: {link: lan}}")?;
+    file["links"]["lan"] = yaml::from_str("bridge: {ports: []}")?;
+    file["vm_networks"] = yaml::from_str("trunks: {lan: {link: lan}}")?;
     if nodes == 1 {
-        let osd = |at| {
-            serde_yaml::from_str::<Value>(&format!("{{disk: {{id: lab-osd{at}}}, class: ssd}}"))
-        };
+        let osd =
+            |at| yaml::from_str::<Value>(&format!("{{disk: {{id: lab-osd{at}}}, class: ssd}}"));
         file["node_defaults"]["osds"] = (0..4).map(osd).collect::<Result<_, _>>()?;
-        file["ceph"] =
-            serde_yaml::from_str("{failure_domain: osd, erasure: {data: 2, parity: 2}}")?;
+        file["ceph"] = yaml::from_str("{failure_domain: osd, erasure: {data: 2, parity: 2}}")?;
         (file["coordinators"], file["postgres"]["patroni"]["synchronous"]) =
             (vec![1].into(), false.into());
     }
-    fs::write(&cluster, serde_yaml::to_string(&file)?)?;
+    fs::write(&cluster, yaml::to_string(&file)?)?;
     let lab = Lab::tied_as(name, &Spec { cluster, ..spec })?;
     start(&lab, &lab.names()).and_then(|()| prepare(&lab)).map(|()| lab)
 }

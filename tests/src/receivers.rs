@@ -6,6 +6,7 @@ use std::io::Write as _;
 use anyhow::{Result, ensure};
 use trilith_cluster::alerts::messages::{Event, Message, Notice};
 use trilith_node::render::monitor::snmp_engine;
+use trilith_types::yaml;
 
 use crate::command::run;
 use crate::lab::Lab;
@@ -61,7 +62,7 @@ impl Receivers {
             "MIBS= SNMP_PERSISTENT_DIR=$PWD exec snmptrapd -f -n -On -F '%P %v\\n' -Lf log -C -c settings udp:{ADDRESS}:162"
         );
         let traps = Simulator::start(lab, ADDRESS, &[("settings", &settings)], &command)?;
-        let alerts = serde_yaml::from_str(&format!(
+        let alerts = yaml::from_str(&format!(
             "wait: {wait}\nheartbeat: {{secret: heartbeat, every: 10s}}\n\
              receivers: {{hook: {{webhook: {{url: 'http://{ADDRESS}/hook'}}}}}}"
         ))?;
@@ -72,7 +73,7 @@ impl Receivers {
 
     /// Writes all other receivers into the cluster file, and stores their secrets.
     pub fn configure_all(lab: &Lab) -> Result<()> {
-        let further: serde_yaml::Mapping = serde_yaml::from_str(&FURTHER.replace("HOST", ADDRESS))?;
+        let further: yaml::Mapping = yaml::from_str(&FURTHER.replace("HOST", ADDRESS))?;
         lab.cluster().edit(|file| {
             further.into_iter().for_each(|(name, it)| file["alerts"]["receivers"][name] = it);
         })?;

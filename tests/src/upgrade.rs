@@ -7,9 +7,9 @@ use std::{fmt, thread};
 use anyhow::{Context as _, Result, bail, ensure};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use serde_yaml::Value;
 use trilith_lifecycle::boot::Name;
 use trilith_types::version::Version;
+use trilith_types::yaml::{self, Value};
 
 pub use trilith_lab::absence::Absence;
 
@@ -145,7 +145,7 @@ pub fn withdraw(node: &Node<'_>) -> Result<()> {
 /// The updater's state.
 pub fn state(node: &Node<'_>) -> Result<Value> {
     let text = node.ssh(&format!("cat {STATE}"))?;
-    serde_yaml::from_str(&text).with_context(|| text.clone())
+    yaml::from_str(&text).with_context(|| text.clone())
 }
 
 /// Waits until the release is completely staged. Fails at once if the updater refuses it.
@@ -207,7 +207,7 @@ pub fn look(node: &Node<'_>) -> Result<Ended> {
     let mut lines = first.lines().map(str::to_owned);
     let running = lines.next().context("no version")?;
     let root = lines.next().context("no root hash")?;
-    let failed: Value = serde_yaml::from_str(failed).context("what has failed is no YAML")?;
+    let failed: Value = yaml::from_str(failed).context("what has failed is no YAML")?;
     let word = |one: &Value, key: &str| one[key].as_str().unwrap_or_default().to_owned();
     let failed = failed.as_sequence().into_iter().flatten();
     let failed = failed.map(|one| (word(one, "version"), word(one, "why"))).collect();

@@ -12,6 +12,7 @@ use trilith_tests::netboot::{Lan, Way, release};
 use trilith_tests::network::Network;
 use trilith_tests::node::Node;
 use trilith_tests::scenarios::Scenarios;
+use trilith_types::yaml;
 
 use crate::install::{SIZE, TARGET, cluster, runs_from};
 
@@ -32,7 +33,7 @@ fn a_node_is_installed_on_an_sd_card() -> Result<()> {
     let mut all = Scenarios::start();
     let network = Network::isolate()?;
     let cluster = cluster()?;
-    let rule = serde_yaml::from_str("{min_size: 30GB}")?;
+    let rule = yaml::from_str("{min_size: 30GB}")?;
     cluster.edit(|file| file["node_defaults"]["system_disk"] = rule)?;
     let mut spec = Node::spec(&network, &cluster, 1)?;
     spec.drop_ins =

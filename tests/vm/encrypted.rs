@@ -3,13 +3,13 @@
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
-use serde_yaml::Value;
 use trilith_tests::artifact;
 use trilith_tests::cluster::Cluster;
 use trilith_tests::command::run;
 use trilith_tests::machine::{BOOT, Bus, Disk, Hardware};
 use trilith_tests::network::Network;
 use trilith_tests::node::Node;
+use trilith_types::yaml::{self, Value};
 
 use crate::discover::LESS_COMPILING;
 use crate::install::{TARGET, size_of_var, wait_installed};
@@ -58,7 +58,7 @@ fn encrypted_osds_survive_the_loss_of_a_disk_and_of_the_tpm() -> Result<()> {
     let (network, begin) = (Network::isolate()?, Instant::now());
     let say = |what| eprintln!("{what} after {} s", begin.elapsed().as_secs());
     let cluster = Cluster::sample(&artifact::cluster("../warnings/one-server.yaml"))?;
-    let disks: Value = serde_yaml::from_str(DISKS)?;
+    let disks: Value = yaml::from_str(DISKS)?;
     cluster.edit(|file| {
         file["ceph"] = disks["ceph"].clone();
         for key in ["system_disk", "osds"] {

@@ -5,7 +5,6 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use serde_json::Value;
-use serde_yaml::from_str as yaml;
 use tempfile::TempDir;
 use trilith_cluster::alerts::Ledger;
 use trilith_cluster::problems::Cause;
@@ -16,6 +15,8 @@ use trilith_tests::machine::{BOOT, Bus, Disk, Hardware, REACTION};
 use trilith_tests::network::Network;
 use trilith_tests::node::Node;
 use trilith_tests::scenarios::Scenarios;
+use trilith_types::yaml;
+use trilith_types::yaml::from_str as yaml;
 
 use crate::sriov::NOTHING;
 
@@ -75,14 +76,13 @@ fn failing_hardware_raises_alerts_and_a_panic_reaches_the_support_bundle() -> Re
 }
 
 fn cluster_of_one(folder: &TempDir) -> Result<Cluster> {
-    let mut file: serde_yaml::Value =
-        yaml(&fs::read_to_string(artifact::cluster("homelab.yaml"))?)?;
+    let mut file: yaml::Value = yaml(&fs::read_to_string(artifact::cluster("homelab.yaml"))?)?;
     file["coordinators"] = yaml("[1]")?;
     file["nodes"] = vec![file["nodes"][0].clone()].into();
     file["node_defaults"]["osds"] = yaml("[]")?;
     file["alerts"] = yaml("{wait: 10s}")?;
     let path = folder.path().join("one.yaml");
-    fs::write(&path, serde_yaml::to_string(&file)?)?;
+    fs::write(&path, yaml::to_string(&file)?)?;
     let cluster = Cluster::sample(&path)?;
     cluster.make_operator(&[])?;
     Ok(cluster)

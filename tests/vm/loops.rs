@@ -15,6 +15,7 @@ use trilith_tests::cluster::Cluster;
 use trilith_tests::command::{run, sh};
 use trilith_tests::loops::{self, Loop};
 use trilith_tests::machine::{in_tools, in_tools_with};
+use trilith_types::yaml;
 
 mod used; // disks that other systems have used
 
@@ -202,9 +203,9 @@ fn bundle_with(folder: &TempDir, wipe: Option<&str>) -> Result<String> {
     let path = folder.path().join("cluster.yaml");
     let mut text = text.replace(rule, "system_disk: {serial: DISK1}");
     if let Some(disk) = wipe {
-        let mut file: serde_yaml::Value = serde_yaml::from_str(&text)?;
+        let mut file: yaml::Value = yaml::from_str(&text)?;
         file["nodes"][1]["wipe"] = vec![disk].into();
-        text = serde_yaml::to_string(&file)?;
+        text = yaml::to_string(&file)?;
     }
     fs::write(&path, text)?;
     Cluster::sample(&path)?.bundle(2)

@@ -3,7 +3,6 @@
 use std::fs;
 
 use anyhow::{Result, ensure};
-use serde_yaml::Value;
 use trilith_tests::cluster::Cluster;
 use trilith_tests::laid::lay;
 use trilith_tests::machine::{BOOT, Bus, Disk, Hardware};
@@ -15,6 +14,7 @@ use trilith_tests::trip::Trip;
 use trilith_tests::upgrade::{self, Absence};
 use trilith_tests::{artifact, installed};
 use trilith_types::status::State;
+use trilith_types::yaml::{self, Value};
 
 use crate::encrypted_var::{encrypt, hypervisor};
 use crate::faults::{checks_signatures, next_image};
@@ -122,7 +122,7 @@ fn an_existing_node_gets_a_mirror_which_follows_an_upgrade() -> Result<()> {
 
 /// Gives both disks the same rule.
 fn mirror(cluster: &Cluster) -> Result<()> {
-    let rule: Value = serde_yaml::from_str("{min_size: 20GiB, max_size: 30GiB}")?;
+    let rule: Value = yaml::from_str("{min_size: 20GiB, max_size: 30GiB}")?;
     cluster.edit(|file| {
         file["node_defaults"]["system_disk"] = rule.clone();
         file["node_defaults"]["mirror_disk"] = rule;

@@ -13,6 +13,7 @@ use trilith_tests::node::Node;
 use trilith_tests::routine::{Forward, ends};
 use trilith_tests::scenarios::Scenarios;
 use trilith_tests::upgrade;
+use trilith_types::yaml;
 
 use crate::discover::LESS_COMPILING;
 use crate::install::{SIZE, TARGET, identity, wait_installed};
@@ -71,7 +72,7 @@ fn one_command_upgrades_an_installed_server_on_its_first_day() -> Result<()> {
 fn one_server(folder: &TempDir) -> Result<Cluster> {
     let cluster = Cluster::init(folder.path(), &["attic", "--servers=1"])?;
     cluster.edit(|file| {
-        file["node_defaults"]["system_disk"] = serde_yaml::Mapping::new().into();
+        file["node_defaults"]["system_disk"] = yaml::Mapping::new().into();
         file["node_defaults"]["system_disk"]["serial"] = TARGET.into();
         file["node_defaults"]["osds"][0]["count"] = 1.into();
         file["ceph"]["pool"]["size"] = 1.into();

@@ -6,7 +6,6 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use serde_yaml::Value;
 use trilith_tests::cluster::Cluster;
 use trilith_tests::command::run;
 use trilith_tests::laid::lay;
@@ -19,6 +18,7 @@ use trilith_tests::trip::whole;
 use trilith_tests::{artifact, upgrade};
 use trilith_types::status::State;
 use trilith_types::version::Version;
+use trilith_types::yaml::Value;
 
 use crate::discover::LESS_COMPILING;
 use crate::faults::next_image;

@@ -1,7 +1,6 @@
 //! Tests nodes without a disk that boot from a medium. The stick and the disc have the same content.
 
 use anyhow::{Context as _, Result, ensure};
-use serde_yaml::Value;
 use trilith_tests::artifact;
 use trilith_tests::cluster::Cluster;
 use trilith_tests::laid::enroll_from;
@@ -11,6 +10,7 @@ use trilith_tests::node::Node;
 use trilith_tests::operator::{Operator, version};
 use trilith_types::names::EndorsementKey;
 use trilith_types::status::NodeStatus;
+use trilith_types::yaml::Value;
 
 use crate::faults::checks_signatures;
 use crate::homelab::KEPT;

@@ -11,12 +11,12 @@ use std::process::Command;
 use age::secrecy::ExposeSecret as _;
 use anyhow::{Context, Result, anyhow};
 use ipnet::IpNet;
-use serde_yaml::{Mapping, Value};
 use tempfile::TempDir;
 use trilith_config::cluster_file::{Config, Node, NodeNetwork};
 use trilith_config::secrets::Secret;
 use trilith_config::secrets::needs::all_named;
 use trilith_types::names::NodeId;
+use trilith_types::yaml::{self, Mapping, Value};
 
 use crate::artifact;
 use crate::command::run;
@@ -157,9 +157,9 @@ impl Cluster {
 
     /// Changes the cluster file like an operator with an editor. [`Cluster::config`] still returns the old content.
     pub fn edit(&self, change: impl FnOnce(&mut Value)) -> Result<()> {
-        let mut file: Value = serde_yaml::from_str(&self.text()?)?;
+        let mut file: Value = yaml::from_str(&self.text()?)?;
         change(&mut file);
-        fs::write(self.at(FILE), serde_yaml::to_string(&file)?)
+        fs::write(self.at(FILE), yaml::to_string(&file)?)
             .with_context(|| format!("cannot write {}", self.at(FILE).display()))
     }
 
@@ -294,7 +294,7 @@ impl Cluster {
         let identity: age::x25519::Identity =
             identity.parse().map_err(|reason| anyhow!("the age identity: {reason}"))?;
         let secrets = age::decrypt(&identity, &fs::read(self.at(SECRETS))?)?;
-        Ok(serde_yaml::from_slice(&secrets)?)
+        Ok(yaml::from_slice(&secrets)?)
     }
 
     /// Signs the changed text of a bundle with the cluster's authority, so that a node refuses the bundle for its
@@ -347,12 +347,12 @@ fn decline(file: &mut Value) {
 }
 
 fn with_ssh_key(text: &str, key: &str) -> Result<String> {
-    let mut cluster: Value = serde_yaml::from_str(text)?;
+    let mut cluster: Value = yaml::from_str(text)?;
     if cluster["ssh"].is_null() {
         cluster["ssh"] = Value::Mapping(Mapping::new());
     }
     cluster["ssh"]["keys"] = Value::Sequence(vec![Value::from(key)]);
-    Ok(serde_yaml::to_string(&cluster)?)
+    Ok(yaml::to_string(&cluster)?)
 }
 
 /// The peer's addresses. The first is the gateway's address if it is in the subnet, otherwise the highest free address

@@ -22,6 +22,7 @@ use trilith_config::edition::Edition;
 use trilith_config::recovery::{Code, Kit, Label};
 use trilith_config::secrets::Secret;
 use trilith_config::secrets::services::Entry;
+use trilith_types::yaml;
 use zeroize::Zeroizing;
 
 use super::store::ClusterSecrets;
@@ -105,7 +106,7 @@ impl Recovery {
 
     /// Returns the tag and the encrypted content in base64.
     fn seal(&self, content: &Content) -> Result<String> {
-        let encrypted = self.encrypt(Zeroizing::new(serde_yaml::to_string(content)?).as_bytes())?;
+        let encrypted = self.encrypt(Zeroizing::new(yaml::to_string(content)?).as_bytes())?;
         Ok(BASE64_STANDARD.encode([&self.tag(&encrypted).as_bytes()[..], &encrypted].concat()))
     }
 }
@@ -153,7 +154,7 @@ pub(super) fn label(cluster: &str, secrets: &ClusterSecrets) -> Result<Option<La
     for entry in [Entry::Edition, Entry::Editions] {
         lasting.named.remove(&entry.name());
     }
-    let text = Zeroizing::new(serde_yaml::to_string(&(cluster, lasting))?);
+    let text = Zeroizing::new(yaml::to_string(&(cluster, lasting))?);
     let digest = recovery.hash("trilith recovery 1 label", text.as_bytes()).to_string();
     Ok(Some(Label { digest, confirmed: recovery.confirmed }))
 }
@@ -195,7 +196,7 @@ fn open(code: &Code, kit: &[u8]) -> Result<Content> {
     let (_, encrypted) = parts.filter(|(tag, encrypted)| recovery.tag(encrypted) == **tag).context(
         "the code does not open this kit: it is the code of another cluster, or a replaced one, or the kit is damaged or forged",
     )?;
-    let content = serde_yaml::from_slice::<Content>(&decrypt(code, encrypted)?).ok();
+    let content = yaml::from_slice::<Content>(&decrypt(code, encrypted)?).ok();
     content
         .filter(|it| it.version == VERSION)
         .context("the kit is from a newer `trilith`: use that one")

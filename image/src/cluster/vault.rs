@@ -10,6 +10,7 @@ use age::secrecy::SecretString;
 use age::{DecryptError, Decryptor, Encryptor, Identity, Recipient, scrypt};
 use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::Args;
+use trilith_types::yaml;
 use zeroize::Zeroizing;
 
 use serde::Serialize;
@@ -123,7 +124,7 @@ impl Lock {
 
     /// Returns the content of an encrypted file.
     pub(crate) fn seal<K: Kept>(&self, secrets: &K) -> anyhow::Result<Vec<u8>> {
-        let text = serde_yaml::to_string(secrets).map(Zeroizing::new);
+        let text = yaml::to_string(secrets).map(Zeroizing::new);
         self.encrypt(text.context("cannot write the secrets")?.as_bytes())
     }
 
@@ -285,8 +286,8 @@ fn refused(error: DecryptError, reason: &'static str) -> anyhow::Error {
 /// Parses the decrypted text. The error omits serde's message, which quotes the content.
 fn parse<K: Kept>(text: &str) -> anyhow::Result<K> {
     let broken = |_| anyhow!("its content is not what `trilith` writes");
-    let any: serde_yaml::Value = serde_yaml::from_str(text).map_err(broken)?;
-    let version = any.get("version").and_then(serde_yaml::Value::as_u64);
+    let any: yaml::Value = yaml::from_str(text).map_err(broken)?;
+    let version = any.get("version").and_then(yaml::Value::as_u64);
     if version != Some(K::VERSION.into()) {
         let version = version.map_or("unknown".to_owned(), |version| version.to_string());
         bail!(
@@ -294,7 +295,7 @@ fn parse<K: Kept>(text: &str) -> anyhow::Result<K> {
             K::VERSION
         );
     }
-    serde_yaml::from_str(text).map_err(broken)
+    yaml::from_str(text).map_err(broken)
 }
 
 fn passphrase_in(file: &Path) -> anyhow::Result<SecretString> {

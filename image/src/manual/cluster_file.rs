@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use serde_json::{Map, Value as Schema};
-use serde_yaml::Value;
 use trilith_config::cluster_file as config;
+use trilith_types::yaml::{self, Value};
 
 use super::{generated, table};
 
@@ -75,8 +75,8 @@ impl Source {
     fn new(root: &Schema) -> Self {
         let types = root["$defs"].as_object().unwrap().clone();
         let mut source = Self { types, examples: BTreeMap::new(), uses: BTreeMap::new() };
-        source.learn("", root, &serde_yaml::from_str(EXAMPLE).unwrap());
-        source.learn("", root, &serde_yaml::from_str(ALTERNATIVES).unwrap());
+        source.learn("", root, &yaml::from_str(EXAMPLE).unwrap());
+        source.learn("", root, &yaml::from_str(ALTERNATIVES).unwrap());
         source.count("", root);
         source
     }
@@ -315,7 +315,7 @@ fn flow(value: &Value) -> String {
         Value::String(text) if text.contains('\n') => text.replace('\n', " "),
         // Some YAML parsers read times and MAC addresses without quotes as numbers.
         Value::String(text) if text.contains(':') => format!("\"{text}\""),
-        plain => serde_yaml::to_string(plain).unwrap().trim_end().replace('\'', "\""),
+        plain => yaml::to_string(plain).unwrap().trim_end().replace('\'', "\""),
     }
 }
 

@@ -3,8 +3,8 @@
 use std::fs;
 
 use serde_json::Value as Schema;
-use serde_yaml::Value;
 use trilith_config::cluster_file;
+use trilith_types::yaml::{self, Value};
 
 use super::references::pages;
 use crate::remote::vm::apply::format;
@@ -69,7 +69,7 @@ impl Schemas {
         if is_foreign(block) {
             return Vec::new();
         }
-        let mut file: Value = match serde_yaml::from_str(block) {
+        let mut file: Value = match yaml::from_str(block) {
             Ok(file) => file,
             Err(error) => return vec![format!("a block is not YAML: {error}")],
         };
@@ -93,7 +93,7 @@ impl Schemas {
         }
         let has_keys = value.starts_with(['{', '[']);
         let value: Value =
-            if has_keys { serde_yaml::from_str(value).unwrap_or_default() } else { Value::Null };
+            if has_keys { yaml::from_str(value).unwrap_or_default() } else { Value::Null };
         let keys = paths(&start, &value).into_iter();
         keys.filter(|path| !self.any_type_has(path)).map(|path| path.join(".")).collect()
     }

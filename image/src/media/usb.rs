@@ -15,6 +15,7 @@ use trilith_config::sealed_bundle;
 use trilith_config::secrets::Secret;
 use trilith_protocol::discover;
 use trilith_types::names::NodeId;
+use trilith_types::yaml;
 
 use super::erase::Erasure;
 use crate::cluster::{self, Access, ClusterFile, gitignore, nodes};
@@ -151,7 +152,7 @@ impl Bundles {
             let node =
                 config.node(id).context("a bundle belongs to no node of the cluster file")?;
             if let Some(tpm) = &node.matches.tpm {
-                let sealed = serde_yaml::to_string(&seal::seal(node, tpm, &text)?)?;
+                let sealed = yaml::to_string(&seal::seal(node, tpm, &text)?)?;
                 all.files.push((format!("{id}{}", sealed_bundle::ENDING), sealed));
             } else {
                 all.readable.push(node.name.to_string());

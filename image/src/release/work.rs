@@ -10,6 +10,7 @@ use trilith_lifecycle::release::{Chunks, Delta, Download, Manifest, Part, Seed, 
 use trilith_types::architecture::Architecture;
 use trilith_types::names::{Channel, Sha256, hex};
 use trilith_types::version::Version;
+use trilith_types::yaml;
 use zstd::stream::raw::CParameter;
 
 use super::keys::Enrollment;
@@ -80,7 +81,7 @@ pub(super) fn release(
     let bench = Bench::new(options.tools, &folder)?;
     let mut making = Making { options, progress, source, store, bench, folder: folder.clone() };
     let manifest = making.manifest(repository, signing.0)?;
-    making.write("yaml", &serde_yaml::to_string(&manifest)?)?;
+    making.write("yaml", &yaml::to_string(&manifest)?)?;
     making.progress.step("metadata");
     let targets = making.store.targets;
     let about = (fingerprint, options.channel);

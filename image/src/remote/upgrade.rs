@@ -448,6 +448,7 @@ fn changes(view: &View, shown: &mut Shown) -> (String, Option<Exit>) {
 #[cfg(test)]
 mod tests {
     use trilith_config::cluster_file;
+    use trilith_types::yaml;
 
     use super::*;
 
@@ -468,7 +469,7 @@ mod tests {
 
     #[test]
     fn the_rollout_is_shown_once_and_then_its_changes() {
-        let mut view: View = serde_yaml::from_str(
+        let mut view: View = yaml::from_str(
             "wish: {number: 1, version: '2', state: paused, who: 'admin:alice', at: 0}\n\
              nodes:\n  1: {name: n1, silent: {why: its session is over, seconds: 9}}\n  2: {name: n2}\n",
         )

@@ -12,6 +12,7 @@ use trilith_node::ceph::osds::records::{EXTENSION, RECORDS, Record};
 use trilith_node::network::KnownNics;
 use trilith_protocol::clock::Saved;
 use trilith_protocol::keeper::{Fenced, STORED_FENCES};
+use trilith_types::yaml;
 
 use crate::{fault, json_again, read_json};
 
@@ -28,7 +29,7 @@ const NOT_READ: [&str; 3] = [
 ];
 
 fn yaml_again<T: Serialize + DeserializeOwned>(text: &str) -> Result<String> {
-    Ok(serde_yaml::to_string(&serde_yaml::from_str::<T>(text)?)?)
+    Ok(yaml::to_string(&yaml::from_str::<T>(text)?)?)
 }
 
 fn file_again(path: &str, text: &str) -> Result<String> {

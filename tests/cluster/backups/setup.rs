@@ -14,6 +14,7 @@ use trilith_tests::command::{attempt, run};
 use trilith_tests::lab::{Lab, Spec};
 use trilith_tests::quorums::{PATIENCE, start, within};
 use trilith_tests::targets::{ACCOUNT, PORT, Server};
+use trilith_types::yaml;
 
 use super::stores::CERTIFICATES;
 use crate::site::Site;
@@ -110,7 +111,7 @@ impl Setup {
 
     /// Replaces the section `backups`, sets the secrets that it names, and applies the cluster file.
     pub(super) fn apply(&self, text: &str) -> Result<()> {
-        let section = serde_yaml::from_str(text)?;
+        let section = yaml::from_str(text)?;
         self.lab.cluster().edit(|file| file["backups"] = section)?;
         ["s3", "key"]
             .into_iter()

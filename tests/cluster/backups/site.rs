@@ -14,6 +14,7 @@ use trilith_tests::program::Program;
 use trilith_tests::quorums::{PATIENCE, database_leader, sql, start, within};
 use trilith_tests::targets::ACCOUNT;
 use trilith_types::backups::REGION;
+use trilith_types::yaml;
 
 use super::Setup;
 use crate::say;
@@ -180,8 +181,7 @@ fn another_cluster_only_reads(it: &Setup, url: &str) -> Result<()> {
     let (lab, content) = (&it.lab, it.digests(&it.disks("web")?)?);
     lab.names().into_iter().try_for_each(|name| lab.kill(name).and_then(|()| lab.wipe(name)))?;
     lab.cluster().edit(|file| {
-        (file["cluster"]["name"], file["backups"]) =
-            ("cellar".into(), serde_yaml::Mapping::new().into());
+        (file["cluster"]["name"], file["backups"]) = ("cellar".into(), yaml::Mapping::new().into());
     })?;
     lab.cluster().replace_secrets()?;
     lab.deliver()?;

@@ -3,7 +3,6 @@
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
-use serde_yaml::Value;
 use trilith_cluster::vms::api::ViewState;
 use trilith_tests::api::{COUNTER, add_image, trilith};
 use trilith_tests::command::run;
@@ -11,6 +10,7 @@ use trilith_tests::firmware::{Firmware, upgrade};
 use trilith_tests::lab::{Lab, Spec, Wait};
 use trilith_tests::quorums::{PATIENCE, ceph, formed};
 use trilith_tests::{alone, counter};
+use trilith_types::yaml::{self, Value};
 
 use super::has_releases;
 use super::rolling::{FIRST, SECOND, follow, version};
@@ -51,7 +51,7 @@ fn one_server_is_upgraded_with_its_vm_and_grows_to_three() -> Result<()> {
 
 /// Starts the first server as the only node, with the VM `c1`. Returns the entries of all nodes.
 pub(super) fn begin_alone(lab: &Lab) -> Result<Value> {
-    let all: Value = serde_yaml::from_str(&lab.cluster().text()?)?;
+    let all: Value = yaml::from_str(&lab.cluster().text()?)?;
     lab.cluster().edit(|file| file["nodes"] = vec![all["nodes"][0].clone()].into())?;
     install(lab, "n1", FIRST)?;
     lab.node("n1")?.wait(Wait::Converged, PATIENCE)?;
@@ -92,7 +92,7 @@ fn grow(lab: &Lab, nodes: &Value) -> Result<()> {
     is_well(lab, "3 nodes, 1 VM")?;
     lab.cluster().edit(|file| file["coordinators"] = vec![1, 2, 3].into())?;
     println!("{}", apply()?);
-    lab.cluster().edit(|file| file["ceph"] = Value::Mapping(serde_yaml::Mapping::new()))?;
+    lab.cluster().edit(|file| file["ceph"] = Value::Mapping(yaml::Mapping::new()))?;
     println!("{}", apply()?);
     formed(lab, &lab.names())?;
     let node = lab.node("n1")?;

@@ -5,7 +5,6 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use serde_yaml::Value;
 use trilith_tests::api::{COUNTER, ask, prepare, trilith};
 use trilith_tests::artifact;
 use trilith_tests::command::run;
@@ -14,6 +13,7 @@ use trilith_tests::firmware::{Firmware, upgrade};
 use trilith_tests::lab::{Container, Cut, Lab, Spec};
 use trilith_tests::quorums::{PATIENCE, all_formed, ceph, database_leader, sql};
 use trilith_tests::scenarios::Scenarios;
+use trilith_types::yaml::{self, Value};
 
 use super::rolling::{FIRST, SECOND, follow, version};
 use super::{alone, has_releases};
@@ -96,13 +96,13 @@ fn one_server_grows_to_two_and_a_witness_and_then_to_three() -> Result<()> {
     };
     add(&nodes[..3], &["n2", "n3"], "3 nodes")?;
     apply("coordinators", vec![1, 2, 3].into(), "3 nodes")?;
-    apply("ceph", serde_yaml::from_str("{pool: {size: 2}}")?, "3 nodes")?;
+    apply("ceph", yaml::from_str("{pool: {size: 2}}")?, "3 nodes")?;
     add(&nodes, &["n4"], "4 nodes")?;
     apply("coordinators", vec![1, 3, 4].into(), "4 nodes")?;
     lab.stop("n2")?;
     nodes.remove(1);
     lab.cluster().edit(|file| file["nodes"] = nodes.into())?;
-    apply("ceph", serde_yaml::from_str("{}")?, "3 nodes, 1 VM")?;
+    apply("ceph", yaml::from_str("{}")?, "3 nodes, 1 VM")?;
     alone::counts(lab)
 }
 

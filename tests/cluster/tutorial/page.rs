@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 use std::fs;
 
 use anyhow::{Context as _, Result, ensure};
-use serde_yaml::Value;
 use trilith_tests::artifact;
+use trilith_types::yaml::{self, Value};
 
 /// The beginnings of the commands that cannot run in the lab, each with its reason.
 const SKIPPED: [(&str, &str); 7] = [
@@ -42,7 +42,7 @@ impl Page {
             let (language, body) = block.split_once('\n').context("a block has no lines")?;
             match language {
                 "sh" => page.examples.extend(body.lines().map(Example::new)),
-                "yaml" => page.yaml.push(serde_yaml::from_str(body)?),
+                "yaml" => page.yaml.push(yaml::from_str(body)?),
                 _ => {
                     let last = page.examples.back_mut().context("output without a command")?;
                     ensure!(last.shown.is_none(), "`{}` has two output blocks", last.line);

@@ -12,6 +12,7 @@ use trilith_tests::failover::quick_cluster;
 use trilith_tests::lab::{Container, Lab};
 use trilith_tests::program::Program;
 use trilith_tests::quorums::PATIENCE;
+use trilith_types::yaml;
 
 use super::dns::{KEY, inner, status, status_has, tool};
 use super::power::apply;
@@ -172,7 +173,7 @@ impl Site<'_> {
                 json!({"server": "10.30.0.254", "zone": "site.test", "key": key, "secret": "dns"});
             acme["dns"]["cname"] = "_cloud.acme.site.test".into();
         }
-        let api = serde_yaml::to_value(json!({"name": format!("{host}.site.test"), "acme": acme}))?;
+        let api = yaml::to_value(json!({"name": format!("{host}.site.test"), "acme": acme}))?;
         self.lab.cluster().edit(|file| file["api"] = api)?;
         if key.is_some() {
             let secret = File::open(self.folder.path().join("key"))?;

@@ -16,6 +16,7 @@ use trilith_tests::failover::{ready, state};
 use trilith_tests::lab::Lab;
 use trilith_tests::program::Program;
 use trilith_tests::quorums::{PATIENCE, ceph, start};
+use trilith_types::yaml;
 
 use super::debian::Login;
 use super::orderly::{MARK, SLOW, goes_off};
@@ -230,7 +231,7 @@ fn an_attached_ups_is_watched(lab: &Lab) -> Result<()> {
 }
 
 fn name_ups(lab: &Lab, section: &str) -> Result<()> {
-    let section = serde_yaml::from_str(section)?;
+    let section = yaml::from_str(section)?;
     lab.cluster().edit(|file| file["ups"] = section)
 }
 

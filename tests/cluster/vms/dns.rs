@@ -10,6 +10,7 @@ use trilith_tests::command::{attempt, run};
 use trilith_tests::lab::Lab;
 use trilith_tests::program::Program;
 use trilith_tests::quorums::PATIENCE;
+use trilith_types::yaml;
 
 use super::power::apply;
 use super::{cluster, trilith, vm};
@@ -91,7 +92,7 @@ fn names_follow_their_vms_and_foreign_records_stay() -> Result<()> {
     resolves(lab, "db", &db, false)?;
     status_has(lab, "cannot publish to", false)?;
 
-    let remove = || lab.cluster().edit(|file| file["dns"]["publish"] = serde_yaml::Value::Null);
+    let remove = || lab.cluster().edit(|file| file["dns"]["publish"] = yaml::Value::Null);
     remove()?;
     let refusal =
         format!("{:#}", apply(lab).err().context("the section has gone before its records")?);
@@ -111,7 +112,7 @@ fn names_follow_their_vms_and_foreign_records_stay() -> Result<()> {
 
 fn publish(lab: &Lab, keys: &str) -> Result<()> {
     let text = format!("{{server: 10.30.0.254, port: 5300, key: trilith, secret: dns, {keys}}}");
-    let section = serde_yaml::from_str(&text)?;
+    let section = yaml::from_str(&text)?;
     lab.cluster().edit(|file| file["dns"]["publish"] = section)
 }
 

@@ -4,7 +4,6 @@ use std::fs;
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
-use serde_yaml::Value;
 use tempfile::NamedTempFile;
 use trilith_node::vms::definition::macs;
 use trilith_tests::api::prepare;
@@ -14,6 +13,7 @@ use trilith_tests::failover::{is_ready, ready};
 use trilith_tests::lab::{Lab, Spec};
 use trilith_tests::program::Program;
 use trilith_tests::quorums::{PATIENCE, start, within};
+use trilith_types::yaml::{self, Value};
 
 use super::debian::Login;
 use super::{node, trilith, vm};
@@ -64,16 +64,16 @@ fn a_vm_that_poses_as_the_nodes_and_floods_them_costs_no_lease() -> Result<()> {
 
 fn cluster() -> Result<Lab> {
     let (spec, path) = (Spec::sample()?, NamedTempFile::new()?);
-    let mut file: Value = serde_yaml::from_str(&fs::read_to_string(&spec.cluster)?)?;
+    let mut file: Value = yaml::from_str(&fs::read_to_string(&spec.cluster)?)?;
     for network in ["cluster", "storage"] {
-        file["networks"][network] = serde_yaml::from_str("{same_as: upstream}")?;
+        file["networks"][network] = yaml::from_str("{same_as: upstream}")?;
     }
     let remove = |links: &mut Value| links.as_mapping_mut().and_then(|it| it.remove("core"));
     remove(&mut file["links"]);
     for node in file["nodes"].as_sequence_mut().context("there are no nodes")? {
         remove(&mut node["links"]);
     }
-    fs::write(&path, serde_yaml::to_string(&file)?)?;
+    fs::write(&path, yaml::to_string(&file)?)?;
     let lab = Lab::tied(&Spec { cluster: path.path().to_owned(), ..spec })?;
     start(&lab, &lab.names())?;
     prepare(&lab).map(|()| lab)

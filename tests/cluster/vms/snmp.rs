@@ -4,12 +4,12 @@ use std::fs::{self, File};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use serde_yaml::Value;
 use tempfile::{NamedTempFile, TempDir};
 use trilith_tests::command::{attempt, run};
 use trilith_tests::lab::{Lab, Spec, Wait};
 use trilith_tests::quorums::PATIENCE;
 use trilith_tests::{alone, counter};
+use trilith_types::yaml::{self, Value};
 
 use super::power::apply;
 use super::{LIKE, add_image, trilith};
@@ -124,14 +124,14 @@ fn is_closed(it: &Manager<'_>) -> Result<()> {
 
 fn name_client(lab: &Lab, client: &str) -> Result<()> {
     let section: Value =
-        serde_yaml::from_str(&format!("{{clients: [{client}], user: nms, secret: snmp}}"))?;
+        yaml::from_str(&format!("{{clients: [{client}], user: nms, secret: snmp}}"))?;
     lab.cluster().edit(|file| file["snmp"] = section)
 }
 
 fn one_node() -> Result<Lab> {
     let lab = alone::prepare(Spec::sample()?, |file| {
         file["nodes"] = vec![file["nodes"][0].clone()].into();
-        file["alerts"] = serde_yaml::from_str("{wait: 10s}")?;
+        file["alerts"] = yaml::from_str("{wait: 10s}")?;
         Ok(())
     })?;
     lab.start("n1")?;

@@ -18,6 +18,7 @@ use trilith_tests::lab::{Container, Lab, Spec};
 use trilith_tests::quorums::{ceph, start};
 use trilith_tests::scenarios::Scenarios;
 use trilith_types::vms::volumes;
+use trilith_types::yaml;
 
 use super::{vm, writer};
 use crate::say;
@@ -62,11 +63,11 @@ fn like(image: &str) -> String {
 /// The cluster, with a third disk in each node that no rule uses yet.
 fn site() -> Result<Lab> {
     let (begin, spec) = (Instant::now(), Spec::sample()?);
-    let mut file: serde_yaml::Value = serde_yaml::from_str(&fs::read_to_string(&spec.cluster)?)?;
+    let mut file: yaml::Value = yaml::from_str(&fs::read_to_string(&spec.cluster)?)?;
     file["node_defaults"]["osds"] = rules(3)?;
     file["nodes"].as_sequence_mut().context("no nodes")?.truncate(3);
     let path = NamedTempFile::new()?;
-    fs::write(&path, serde_yaml::to_string(&file)?)?;
+    fs::write(&path, yaml::to_string(&file)?)?;
     let lab = Lab::tied(&Spec { cluster: path.path().to_owned(), ..spec })?;
     for node in lab.nodes() {
         for (number, device) in node.disks().enumerate() {
@@ -86,9 +87,9 @@ fn site() -> Result<Lab> {
     Ok(lab)
 }
 
-fn rules(count: usize) -> Result<serde_yaml::Value> {
+fn rules(count: usize) -> Result<yaml::Value> {
     let rule = |number| format!("{{disk: {{id: lab-osd{number}}}, class: ssd}}");
-    Ok(serde_yaml::from_str(&format!("[{}]", (0..count).map(rule).collect::<Vec<_>>().join(", ")))?)
+    Ok(yaml::from_str(&format!("[{}]", (0..count).map(rule).collect::<Vec<_>>().join(", ")))?)
 }
 
 fn use_disks(lab: &Lab, count: usize) -> Result<()> {

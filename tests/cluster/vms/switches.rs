@@ -9,6 +9,7 @@ use trilith_tests::command::output;
 use trilith_tests::failover::{quick_cluster, ready, state};
 use trilith_tests::lab::Lab;
 use trilith_tests::quorums::PATIENCE;
+use trilith_types::yaml;
 
 use super::power::{apply, give_uuids, problem_is, set_password, uuid};
 use super::{LIKE, trilith};
@@ -48,7 +49,7 @@ fn redfish_and_a_pdu_restart_their_servers() -> Result<()> {
 
 fn name_devices(lab: &Lab) -> Result<()> {
     let outlet = |number: u8| json!({ "agent": "apc-snmp", "address": pdu::ADDRESS, "number": number, "user": USER, "secret": "bmc" });
-    let outlets = serde_yaml::to_value([outlet(1), outlet(2)])?;
+    let outlets = yaml::to_value([outlet(1), outlet(2)])?;
     lab.cluster().edit(|file| {
         file["node_defaults"]["bmc"]["user"] = USER.into();
         file["node_defaults"]["bmc"]["secret"] = "bmc".into();

@@ -13,6 +13,7 @@ use trilith_tests::lab::{Lab, Spec};
 use trilith_tests::oidc::Provider;
 use trilith_tests::quorums::{PATIENCE, start};
 use trilith_tests::scenarios::Scenarios;
+use trilith_types::yaml;
 
 use super::add_steps;
 
@@ -36,7 +37,7 @@ fn people_sign_in_with_two_browsers_and_the_command_line() -> Result<()> {
     let at = folder.path();
     run(Command::new("sh").args(["-ec", SITE, NAME]).current_dir(at))?;
     let certificate = json!({"file": at.join("cloud.crt"), "key_file": at.join("cloud.key")});
-    let api = serde_yaml::to_value(json!({"name": NAME, "certificate": certificate}))?;
+    let api = yaml::to_value(json!({"name": NAME, "certificate": certificate}))?;
     lab.cluster().edit(|file| file["api"] = api)?;
     let _provider = Provider::start(&lab, NAME)?;
     lab.deliver()?;

@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use serde::de::DeserializeOwned;
 use trilith_types::status::Details;
 use trilith_types::subject::{Plan, Subject};
+use trilith_types::yaml;
 
 /// Checks the plan of each case in plans/`subject`, which has at least `least` cases.
 pub fn check_plans<S>(subject: &str, least: usize)
@@ -14,10 +15,10 @@ where
     S::Observed: DeserializeOwned,
 {
     crate::check_cases(subject, least, "steps.txt", |case| {
-        let desired = serde_yaml::from_str(case.section("desired.yaml"))
-            .map_err(|e| format!("desired: {e}\n"));
-        let observed = serde_yaml::from_str(case.section("observed.yaml"))
-            .map_err(|e| format!("observed: {e}\n"));
+        let desired =
+            yaml::from_str(case.section("desired.yaml")).map_err(|e| format!("desired: {e}\n"));
+        let observed =
+            yaml::from_str(case.section("observed.yaml")).map_err(|e| format!("observed: {e}\n"));
         match (desired, observed) {
             (Ok(desired), Ok(observed)) => {
                 render(&S::plan(&desired, &observed), &S::details(&desired, &observed))

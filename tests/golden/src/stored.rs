@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use serde_yaml::Value;
+use trilith_types::yaml::{self, Value};
 
 /// Returns the path of a file in the recording of a cluster of b6a04ed0.
 pub fn recorded(name: &str) -> PathBuf {
@@ -14,9 +14,9 @@ pub fn recorded(name: &str) -> PathBuf {
 ///
 /// # Errors
 /// One of the texts cannot be parsed.
-pub fn lost_values(stored: &str, rewritten: &str) -> Result<Vec<String>, serde_yaml::Error> {
-    let stored: Value = serde_yaml::from_str(stored)?;
-    let rewritten: Value = serde_yaml::from_str(rewritten)?;
+pub fn lost_values(stored: &str, rewritten: &str) -> Result<Vec<String>, yaml::Error> {
+    let stored: Value = yaml::from_str(stored)?;
+    let rewritten: Value = yaml::from_str(rewritten)?;
     Ok(lost(&stored, &rewritten, ""))
 }
 

@@ -5,6 +5,7 @@ use std::fmt;
 use anyhow::{Result, ensure};
 use serde::{Deserialize, Serialize};
 use trilith_config::cluster_file::NetworkName;
+use trilith_types::yaml;
 
 use crate::cluster::Shape;
 
@@ -253,7 +254,7 @@ impl Fault {
 impl Plan {
     /// Reads a plan in YAML.
     pub fn parse(text: &str) -> Result<Self> {
-        let plan: Self = serde_yaml::from_str(text)?;
+        let plan: Self = yaml::from_str(text)?;
         ensure!(plan.steps.is_sorted_by_key(|step| step.at), "sort the steps by their times");
         plan.cluster.config()?;
         Ok(plan)

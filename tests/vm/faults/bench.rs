@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use serde_yaml::Value;
 use tempfile::TempDir;
 use trilith_tests::artifact;
 use trilith_tests::cluster::Cluster;
@@ -19,6 +18,7 @@ use trilith_tests::server::Server;
 use trilith_tests::upgrade::Request;
 use trilith_types::status::State;
 use trilith_types::version::Version;
+use trilith_types::yaml::{self, Value};
 
 use super::cases::LIMIT;
 use crate::discover::LESS_COMPILING;
@@ -243,7 +243,7 @@ fn solo() -> Result<Cluster> {
 }
 
 fn yaml(text: &str) -> Result<Value> {
-    Ok(serde_yaml::from_str(text)?)
+    Ok(yaml::from_str(text)?)
 }
 
 fn stands(node: &Node<'_>) -> Result<()> {

@@ -11,6 +11,7 @@ use trilith_disks::block::{Device, Devices, News};
 use trilith_disks::{booted, efi, exec};
 use trilith_lifecycle::boot::{self, Boot, FOLDER, Loader, MIRROR_TYPE, Partition};
 use trilith_types::names::RootHash;
+use trilith_types::yaml;
 
 use crate::bundles;
 
@@ -101,5 +102,5 @@ fn tell(boot: &Boot) -> Result<()> {
     if partitions.iter().any(|it| it.disk == boot.disk && it.kind == MIRROR_TYPE) {
         fs::write(folder.join(boot::MIRRORED), "").with_context(failed)?;
     }
-    fs::write(folder.join(boot::FILE), serde_yaml::to_string(boot)?).with_context(failed)
+    fs::write(folder.join(boot::FILE), yaml::to_string(boot)?).with_context(failed)
 }

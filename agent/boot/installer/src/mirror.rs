@@ -10,6 +10,7 @@ use trilith_disks::block::{self, Devices, News};
 use trilith_disks::{booted, raid, state, table};
 use trilith_lifecycle::mirror::{Desired, REQUEST, STATE, State, Step, WANTED, plan};
 use trilith_node::var_space::{ENCRYPTION, FOLDER};
+use trilith_types::yaml;
 
 use crate::install::backoff;
 
@@ -58,7 +59,7 @@ pub fn run() -> Result<()> {
 fn pass(devices: &Devices, done: &mut Done) -> Result<Option<State>> {
     let desired: Option<Desired> = match fs::read_to_string(REQUEST) {
         Err(error) if error.kind() == ErrorKind::NotFound => None,
-        text => Some(serde_yaml::from_str(&text?).context("cannot parse the agent's request")?),
+        text => Some(yaml::from_str(&text?).context("cannot parse the agent's request")?),
     };
     if !raid::exists() {
         return prepare(devices, desired.is_some()).map(Some);
@@ -100,7 +101,7 @@ fn prepare(devices: &Devices, is_wanted: bool) -> Result<State> {
 
 /// Reports a new state to the agent and the journal.
 fn report(state: &State) -> Result<()> {
-    let text = serde_yaml::to_string(state)?;
+    let text = yaml::to_string(state)?;
     if fs::read_to_string(STATE).is_ok_and(|before| before == text) {
         return Ok(());
     }

@@ -8,6 +8,7 @@ use trilith_lifecycle::boot::{Boot, FILE, FOLDER};
 use trilith_lifecycle::health_check;
 use trilith_types::names::RootHash;
 use trilith_types::status::trial::{TrialReport, TrialState};
+use trilith_types::yaml;
 
 /// Reads the initrd's record of the disk that was booted.
 ///
@@ -16,7 +17,7 @@ use trilith_types::status::trial::{TrialReport, TrialState};
 pub fn record() -> Result<Boot> {
     let text = fs::read_to_string(Path::new(FOLDER).join(FILE))
         .context("cannot read the initrd's record of this boot")?;
-    serde_yaml::from_str(&text).context("cannot parse the initrd's record of this boot")
+    yaml::from_str(&text).context("cannot parse the initrd's record of this boot")
 }
 
 /// The hash of the running root.

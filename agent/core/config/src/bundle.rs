@@ -5,6 +5,7 @@
 use serde::{Deserialize, Serialize};
 use trilith_types::names::{NodeId, SecretName};
 use trilith_types::problem::Problem;
+use trilith_types::yaml;
 
 use crate::cluster_file::{self, Config};
 use crate::edition::Edition;
@@ -114,11 +115,11 @@ impl Bundle {
 
     /// Reads a bundle, and checks its signature and its content.
     pub fn parse(text: &str) -> Result<Self, BundleError> {
-        let AnyVersion { version } = serde_yaml::from_str(text).map_err(|e| unreadable(&e))?;
+        let AnyVersion { version } = yaml::from_str(text).map_err(|e| unreadable(&e))?;
         if version != VERSION {
             return Err(BundleError::Version(version));
         }
-        let raw: RawBundle = serde_yaml::from_str(text).map_err(|error| unreadable(&error))?;
+        let raw: RawBundle = yaml::from_str(text).map_err(|error| unreadable(&error))?;
         let (signature, body) = signature::split(text).ok_or(BundleError::Unsigned)?;
         let authorities = Certificate::read_all(&raw.secrets.identity.authority);
         let mut authorities = authorities.map_err(|_| BundleError::Changed)?.into_iter();
@@ -161,7 +162,7 @@ impl Bundle {
             fill_in(&config, node, &mut secrets.named);
         }
         let kit = secrets.recovery.as_ref().map_or_default(Kit::comment);
-        let body = serde_yaml::to_string(&raw(secrets)).map_err(|error| unreadable(&error))?;
+        let body = yaml::to_string(&raw(secrets)).map_err(|error| unreadable(&error))?;
         let text = sign(&edition.mark(&(kit + &body)), authority)?;
         Self::parse(&text)?;
         Ok(text)
@@ -190,13 +191,13 @@ pub fn peek(text: &str) -> Option<(NodeId, String)> {
         node: NodeId,
         cluster: String,
     }
-    let Peek { node, cluster } = serde_yaml::from_str(text).ok()?;
+    let Peek { node, cluster } = yaml::from_str(text).ok()?;
     Some((node, cluster))
 }
 
 /// Describes where the text cannot be read. Messages of serde can contain values from the text, and so a secret. Only
 /// the message about a missing field is safe: it has nothing but names of keys.
-fn unreadable(error: &serde_yaml::Error) -> BundleError {
+fn unreadable(error: &yaml::Error) -> BundleError {
     let words = error.to_string();
     BundleError::Unreadable(match error.location() {
         _ if words.contains("missing field") => words,

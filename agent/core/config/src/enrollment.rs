@@ -3,6 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 use trilith_types::names::{ClusterName, NodeId, NodeName};
+use trilith_types::yaml;
 
 use crate::bundle::Bundle;
 use crate::secrets::certificate::Certificate;
@@ -66,13 +67,13 @@ impl Enrollment {
     }
 
     /// Reads the text that [`Enrollment::text`] has written.
-    pub fn parse(text: &str) -> Result<Self, serde_yaml::Error> {
-        serde_yaml::from_str(text)
+    pub fn parse(text: &str) -> Result<Self, yaml::Error> {
+        yaml::from_str(text)
     }
 
     /// Writes the enrollment as text for the disk.
-    pub fn text(&self) -> Result<String, serde_yaml::Error> {
-        serde_yaml::to_string(self)
+    pub fn text(&self) -> Result<String, yaml::Error> {
+        yaml::to_string(self)
     }
 
     /// Checks whether `other`, from a new bundle, is the same node of the same cluster, and whether this machine trusts

@@ -8,6 +8,7 @@
 
 use serde::{Deserialize, Serialize};
 use trilith_types::names::{EndorsementKey, NodeId, NodeName};
+use trilith_types::yaml;
 
 /// The file name extension of a sealed bundle. A plain bundle has `.yaml`.
 pub const ENDING: &str = ".sealed";
@@ -40,6 +41,6 @@ pub struct Sealed {
 impl Sealed {
     /// Reads a sealed bundle; `None` if the text is none.
     pub fn parse(text: &str) -> Option<Self> {
-        serde_yaml::from_str(text).ok()
+        yaml::from_str(text).ok()
     }
 }

@@ -18,6 +18,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use trilith_types::names::SecretName;
+use trilith_types::yaml;
 
 use super::recovery::Kit;
 pub use crate::secret::Secret;
@@ -53,7 +54,7 @@ impl NodeSecrets {
     /// ones. It covers long random keys, so the shorter secrets in it cannot be guessed from it.
     pub fn fingerprint(&self) -> String {
         // Plain values can always be serialised.
-        Secret::from(serde_yaml::to_string(self).unwrap_or_default()).fingerprint()
+        Secret::from(yaml::to_string(self).unwrap_or_default()).fingerprint()
     }
 
     /// A template with all entries that a node needs, and empty values.

@@ -8,6 +8,7 @@
 use serde::{Deserialize, Serialize};
 use trilith_types::names::RootHash;
 use trilith_types::version::Version;
+use trilith_types::yaml;
 
 mod evaluation; // compares the state before the upgrade with the present one
 mod parts; // links, services, quorums and peers of a node
@@ -67,15 +68,15 @@ impl Before {
     ///
     /// # Errors
     /// Never in practice: all fields can be serialized.
-    pub fn text(&self) -> Result<String, serde_yaml::Error> {
-        serde_yaml::to_string(self)
+    pub fn text(&self) -> Result<String, yaml::Error> {
+        yaml::to_string(self)
     }
 
     /// Parses the record.
     ///
     /// # Errors
     /// The text is not such a record.
-    pub fn parse(text: &str) -> Result<Self, serde_yaml::Error> {
-        serde_yaml::from_str(text)
+    pub fn parse(text: &str) -> Result<Self, yaml::Error> {
+        yaml::from_str(text)
     }
 }

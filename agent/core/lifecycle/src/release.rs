@@ -23,6 +23,7 @@ use serde::{Deserialize, Serialize};
 use trilith_types::architecture::Architecture;
 use trilith_types::names::{RootHash, Sha256};
 use trilith_types::version::Version;
+use trilith_types::yaml;
 
 /// Maximum size of the new data that a piece of a delta produces, in bytes, unless it is a frame. A node holds that
 /// much of the new part in memory.
@@ -224,8 +225,8 @@ impl Manifest {
     ///
     /// # Errors
     /// The text is not a manifest.
-    pub fn parse(text: &str) -> Result<Self, serde_yaml::Error> {
-        serde_yaml::from_str(text)
+    pub fn parse(text: &str) -> Result<Self, yaml::Error> {
+        yaml::from_str(text)
     }
 
     /// Name of the metadata target with the manifest of a version.

@@ -14,6 +14,7 @@ use trilith_config::cluster_file::DiskSelector;
 use trilith_config::edition::Edition;
 use trilith_types::problem::{Problem, problem};
 use trilith_types::subject::{OnFailure, Plan, Subject};
+use trilith_types::yaml;
 
 use crate::disks::choose::{Wanted, sole, unfit};
 use crate::disks::erasure::{self, BY_HAND, Permission};
@@ -99,13 +100,13 @@ pub enum Outcome {
 
 impl Outcome {
     /// Parses the result that the initrd wrote.
-    pub fn parse(text: &str) -> Result<Self, serde_yaml::Error> {
-        serde_yaml::from_str(text)
+    pub fn parse(text: &str) -> Result<Self, yaml::Error> {
+        yaml::from_str(text)
     }
 
     /// Formats the result.
-    pub fn yaml(&self) -> Result<String, serde_yaml::Error> {
-        serde_yaml::to_string(self)
+    pub fn yaml(&self) -> Result<String, yaml::Error> {
+        yaml::to_string(self)
     }
 
     /// Adds the reason if `/var` is in memory although the node's final bundle names a disk for it (`names_disk`). The

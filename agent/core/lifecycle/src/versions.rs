@@ -265,6 +265,8 @@ impl fmt::Display for Step {
 
 #[cfg(test)]
 mod tests {
+    use trilith_types::yaml;
+
     use super::*;
 
     fn both() -> Installed {
@@ -336,7 +338,7 @@ mod tests {
         let text = "{mon: 20, mgr: 18, osd: 18, postgresql: 17, oldest_database: 0, hold: {attempt: 2, converted: 18}}";
         let hold = Some(Hold { attempt: 2, converted: Some(18) });
         assert_eq!(
-            serde_yaml::from_str::<Setup>(text).unwrap(),
+            yaml::from_str::<Setup>(text).unwrap(),
             Setup { mon: 20, hold, ..Setup::UNRECORDED }
         );
     }

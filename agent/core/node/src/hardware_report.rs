@@ -176,13 +176,15 @@ pub fn quoted(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use trilith_types::yaml;
+
     use super::*;
 
     const KEY: &str =
         "BMrUWaKAArY5TNAMFX4A9d3lz1yIAmnTEQ/yuVyRbV9xR0E5Rhy5e9ke2fDy4Mbr2F3RmEmFMTzzy2fcpR2y6WU=";
 
     fn nic(name: &str, mac: &str) -> ObservedLink {
-        serde_yaml::from_str(&format!(
+        yaml::from_str(&format!(
             "{{name: {name}, kind: nic, mac: '{mac}', driver: virtio_net, pci: '0000:00:03.0'}}"
         ))
         .unwrap()
@@ -199,7 +201,7 @@ mod tests {
             links: vec![
                 nic("enp0s3", "52:54:00:12:34:56"),
                 nic("enp0s4", "52:54:00:12:34:57"),
-                serde_yaml::from_str("{name: lo, kind: !other loopback}").unwrap(),
+                yaml::from_str("{name: lo, kind: !other loopback}").unwrap(),
             ],
             tpm: Some(KEY.to_owned().try_into().unwrap()),
             places: vec![

@@ -247,6 +247,8 @@ pub fn next<'a>(request: &'a Request, state: &State, seen: &BTreeMap<String, See
 
 #[cfg(test)]
 mod tests {
+    use trilith_types::yaml;
+
     use super::*;
 
     fn moves(name: &str) -> Move {
@@ -331,12 +333,12 @@ mod tests {
     #[test]
     fn request_survives_yaml_and_rejects_unknown_keys_and_node_names() {
         let request = Request { rollout: Some(4), moves: vec![moves("a")] };
-        let text = serde_yaml::to_string(&request).unwrap();
-        assert_eq!(serde_yaml::from_str::<Request>(&text).unwrap(), request);
-        assert!(serde_yaml::from_str::<Request>(&text.replace("wave", "wag")).is_err());
+        let text = yaml::to_string(&request).unwrap();
+        assert_eq!(yaml::from_str::<Request>(&text).unwrap(), request);
+        assert!(yaml::from_str::<Request>(&text.replace("wave", "wag")).is_err());
         let wrong = text.replace("n5", "'n5/system?socket=/tmp/x'");
         assert!(
-            serde_yaml::from_str::<Request>(&wrong).is_err(),
+            yaml::from_str::<Request>(&wrong).is_err(),
             "a node name cannot hold parts of a URI"
         );
     }

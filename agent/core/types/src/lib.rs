@@ -17,3 +17,4 @@ pub mod subject; // the trait of one thing that the agent keeps right
 pub mod utc; // times in UTC as texts
 pub mod version; // versions of releases and packages, and their order
 pub mod vms; // a VM as people describe it, and as a node runs it
+pub mod yaml; // the one place that names the library for YAML

@@ -23,6 +23,7 @@ use trilith_types::names::RootHash;
 use trilith_types::status::NodeStatus;
 use trilith_types::status::trial::{FailedList, TrialReport, TrialState};
 use trilith_types::version::Version;
+use trilith_types::yaml;
 
 /// The agent's socket.
 const AGENT: &str = "/run/trilith/agent.sock";
@@ -53,13 +54,13 @@ pub(crate) enum HostError {
     #[error("cannot read {path}")]
     Read { path: &'static str, source: io::Error },
     #[error("cannot parse {path}: {source}")]
-    Parse { path: &'static str, source: serde_yaml::Error },
+    Parse { path: &'static str, source: yaml::Error },
     #[error("cannot write {path}: {source}")]
     Write { path: &'static str, source: io::Error },
     #[error("cannot remove {path}: {source}")]
     Remove { path: &'static str, source: io::Error },
     #[error("cannot write the request as YAML: {0}")]
-    Yaml(#[from] serde_yaml::Error),
+    Yaml(#[from] yaml::Error),
     #[error("the cluster file has no `update` section, which names the source of releases")]
     NoSource,
 }
@@ -177,7 +178,7 @@ pub(crate) fn withdraw() -> Result<(), HostError> {
 
 /// Requests that VMs move to other nodes. The request holds until [`stay`] removes it.
 pub(crate) fn drain(request: &drain::Request) -> Result<(), HostError> {
-    write(MOVES, &serde_yaml::to_string(request)?)
+    write(MOVES, &yaml::to_string(request)?)
 }
 
 /// The last orders for the migrations that have begun, with their text.
@@ -194,7 +195,7 @@ impl Steering {
         let orders = drain::Orders { bandwidth, requested };
         let text = match self.0.take() {
             Some((last, text)) if last == orders => text,
-            _ => serde_yaml::to_string(&orders)?,
+            _ => yaml::to_string(&orders)?,
         };
         let (_, text) = self.0.insert((orders, text));
         write(drain::ORDERS, text)
@@ -203,7 +204,7 @@ impl Steering {
 
 /// Requests other major versions of Ceph or Postgres.
 pub(crate) fn request_versions(setup: &Setup) -> Result<(), HostError> {
-    write(versions::REQUEST, &serde_yaml::to_string(setup)?)
+    write(versions::REQUEST, &yaml::to_string(setup)?)
 }
 
 /// Reads the state of the program that moves VMs.
@@ -226,7 +227,7 @@ fn present() -> Result<Option<update::Request>, HostError> {
 }
 
 fn put(request: &update::Request) -> Result<(), HostError> {
-    write(REQUEST, &serde_yaml::to_string(request)?)
+    write(REQUEST, &yaml::to_string(request)?)
 }
 
 /// Writes a file, if its content has changed.
@@ -248,5 +249,5 @@ fn read(path: &'static str) -> Result<Option<String>, HostError> {
 
 fn parse<T: for<'de> Deserialize<'de>>(path: &'static str) -> Result<Option<T>, HostError> {
     let Some(text) = read(path)? else { return Ok(None) };
-    serde_yaml::from_str(&text).map(Some).map_err(|source| HostError::Parse { path, source })
+    yaml::from_str(&text).map(Some).map_err(|source| HostError::Parse { path, source })
 }

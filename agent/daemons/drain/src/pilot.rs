@@ -7,6 +7,7 @@ use trilith_libvirt::abort_job;
 use trilith_libvirt::job::{self, Job};
 use trilith_protocol::drain::convergence::{Convergence, Sample};
 use trilith_protocol::drain::{Move, ORDERS, Orders};
+use trilith_types::yaml;
 use virt::domain::Domain;
 use virt::sys;
 
@@ -102,7 +103,5 @@ impl Drop for Pilot<'_> {
 /// The present orders. Without any, as during a restart of the controller, a migration continues unchanged.
 fn orders() -> Option<Orders> {
     let text = std::fs::read_to_string(ORDERS).ok()?;
-    serde_yaml::from_str(&text)
-        .inspect_err(|error| eprintln!("cannot parse {ORDERS}: {error}"))
-        .ok()
+    yaml::from_str(&text).inspect_err(|error| eprintln!("cannot parse {ORDERS}: {error}")).ok()
 }

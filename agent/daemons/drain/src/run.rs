@@ -8,6 +8,7 @@ use std::{fs, thread};
 use anyhow::{Context as _, Result};
 use trilith_protocol::drain::{Move, Next, REQUEST, Request, Seen, next};
 use trilith_types::backoff::Backoff;
+use trilith_types::yaml;
 
 use crate::hypervisor::{Away, Hypervisor, MoveError};
 use crate::tell::ProgressReporter;
@@ -124,7 +125,7 @@ fn go(
 fn read_request() -> Result<Option<Request>> {
     match fs::read_to_string(REQUEST) {
         Ok(text) => {
-            serde_yaml::from_str(&text).map(Some).with_context(|| format!("cannot parse {REQUEST}"))
+            yaml::from_str(&text).map(Some).with_context(|| format!("cannot parse {REQUEST}"))
         }
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error).with_context(|| format!("cannot read {REQUEST}")),

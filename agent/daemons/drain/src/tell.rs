@@ -5,6 +5,7 @@ use std::io::ErrorKind;
 
 use anyhow::{Context as _, Result};
 use trilith_protocol::drain::{Move, Request, STATE, State};
+use trilith_types::yaml;
 
 /// Writes the state file when the state changes.
 pub(crate) struct ProgressReporter {
@@ -15,9 +16,7 @@ impl ProgressReporter {
     /// Reads the state that an earlier run has left, because a failure holds for the whole rollout.
     pub(crate) fn read() -> Result<Self> {
         let state = match fs::read_to_string(STATE) {
-            Ok(text) => {
-                serde_yaml::from_str(&text).with_context(|| format!("cannot parse {STATE}"))?
-            }
+            Ok(text) => yaml::from_str(&text).with_context(|| format!("cannot parse {STATE}"))?,
             Err(error) if error.kind() == ErrorKind::NotFound => State::default(),
             Err(error) => return Err(error).with_context(|| format!("cannot read {STATE}")),
         };
@@ -59,7 +58,7 @@ impl ProgressReporter {
         if state == self.state {
             return Ok(());
         }
-        let text = serde_yaml::to_string(&state)?;
+        let text = yaml::to_string(&state)?;
         trilith_host::fs::replace(STATE, text).with_context(|| format!("cannot write {STATE}"))?;
         self.state = state;
         Ok(())

@@ -10,6 +10,7 @@ use trilith_node::ceph::osds::activation::{Decision, Facts, decide};
 use trilith_node::ceph::osds::label::Label;
 use trilith_node::ceph::osds::outcome::Outcome;
 use trilith_node::ceph::osds::{FOLDER, PREFIX, Request};
+use trilith_types::yaml;
 
 use crate::partitions::{self, NoRoom};
 use crate::{LEFT_ALONE, ceph, disk, encryption, folder, make, publish};
@@ -30,7 +31,7 @@ pub(crate) struct Place {
 pub(crate) fn run(name: &str) -> Result<ExitCode> {
     let here = Path::new(FOLDER).join(format!("{PREFIX}{name}"));
     let text = fs::read_to_string(here.join("request")).context("cannot read the request")?;
-    let request: Request = serde_yaml::from_str(&text).context("cannot parse the request")?;
+    let request: Request = yaml::from_str(&text).context("cannot parse the request")?;
     let disk = Device::at(Path::new(&request.device))?;
     let device = disk.path().display().to_string();
     let whole = Place { request, device, here, is_partition: false };

@@ -8,6 +8,7 @@ use nix::time::{ClockId, clock_gettime};
 use trilith_disks::exec;
 use trilith_node::ceph::osds::FOLDER;
 use trilith_node::ceph::osds::crashes::{Crashes, DOWN, MEMORY, Verdict};
+use trilith_types::yaml;
 
 use crate::{delete, publish};
 
@@ -18,15 +19,14 @@ pub(crate) fn ended(number: u32) -> Result<()> {
     let (memory, down) = (file(MEMORY), file(DOWN));
     // A missing or unreadable record counts as no crashes.
     let crashes = fs::read_to_string(&memory).ok();
-    let crashes: Crashes =
-        crashes.and_then(|text| serde_yaml::from_str(&text).ok()).unwrap_or_default();
+    let crashes: Crashes = crashes.and_then(|text| yaml::from_str(&text).ok()).unwrap_or_default();
     let now = clock_gettime(ClockId::CLOCK_BOOTTIME).context("cannot read the clock")?;
     match crashes.after(&status, now.tv_sec().try_into()?) {
         Verdict::Fine => Ok(()),
-        Verdict::Restart(crashes) => publish(&memory, &serde_yaml::to_string(&crashes)?),
+        Verdict::Restart(crashes) => publish(&memory, &yaml::to_string(&crashes)?),
         Verdict::StayDown(why) => {
             // Write this before the unit stops: the agent starts stopped units unless this file exists.
-            publish(&down, &serde_yaml::to_string(&why)?)?;
+            publish(&down, &yaml::to_string(&why)?)?;
             eprintln!("OSD {number} crashed {} times and stays down", why.crashes);
             // A later start begins with a new count.
             delete(&memory)?;

@@ -17,6 +17,7 @@ use trilith_node::ceph::osds::records::{EXTENSION, Identity, RECORDS, Record};
 use trilith_node::ceph::osds::removal::{Action, Facts, Need, PROGRESS, Removal, Stage, decide};
 use trilith_node::ceph::osds::{FOLDER, PREFIX, UNITS};
 use trilith_node::ceph::pools::Step;
+use trilith_types::yaml;
 
 use crate::eraser::Eraser;
 use crate::{ceph, delete, encryption, folder, partitions, publish};
@@ -205,14 +206,14 @@ fn has_waiting_osd() -> bool {
 }
 
 fn load(file: &Path) -> Result<Removal> {
-    serde_yaml::from_str(&fs::read_to_string(file)?)
+    yaml::from_str(&fs::read_to_string(file)?)
         .with_context(|| format!("cannot parse {}", file.display()))
 }
 
 /// Replaces the file of a removal atomically and durably.
 fn store(file: &Path, removal: &Removal) -> Result<()> {
-    let mut new = NamedTempFile::new_in(RECORDS)?;
-    serde_yaml::to_writer(&mut new, removal)?;
+    let new = NamedTempFile::new_in(RECORDS)?;
+    fs::write(&new, yaml::to_string(removal)?)?;
     new.as_file().sync_all()?;
     new.persist(file)?;
     Ok(File::open(RECORDS)?.sync_all()?)

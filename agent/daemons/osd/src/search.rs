@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 use trilith_disks::block::Device;
 use trilith_disks::{candidate, erase, exec};
 use trilith_node::ceph::rebuild::{FOUND, Found, ORDER, SEARCH, Search};
+use trilith_types::yaml;
 
 use crate::{delete, publish, rebuild};
 
@@ -26,7 +27,7 @@ pub(crate) fn run() -> Result<()> {
         }
         let found = Found { failure: failure.clone(), ..find(&search.cluster)? };
         if load(FOUND)?.as_ref() != Some(&found) {
-            publish(Path::new(FOUND), &serde_yaml::to_string(&found)?)?;
+            publish(Path::new(FOUND), &yaml::to_string(&found)?)?;
         }
         if order.is_some() {
             delete(Path::new(ORDER))?;
@@ -43,7 +44,7 @@ fn load<T: DeserializeOwned>(path: &str) -> Result<Option<T>> {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         text => text.with_context(|| format!("cannot read {path}"))?,
     };
-    serde_yaml::from_str(&text).map(Some).with_context(|| format!("cannot parse {path}"))
+    yaml::from_str(&text).map(Some).with_context(|| format!("cannot parse {path}"))
 }
 
 /// Reads all disks, whatever the rules select: a wrong rule must not lead to an empty cluster.

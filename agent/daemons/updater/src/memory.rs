@@ -9,6 +9,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result};
 use serde::{Deserialize, Serialize};
 use trilith_types::names::{RootHash, Sha256};
+use trilith_types::yaml;
 
 /// The folder of the updater's files.
 pub(crate) const FOLDER: &str = "/var/lib/trilith-update";
@@ -61,7 +62,7 @@ impl Memory {
         let path = folder.join(FILE);
         match fs::read_to_string(&path) {
             // A file that cannot be parsed counts as missing: the download begins again.
-            Ok(text) => Ok(serde_yaml::from_str(&text).ok()),
+            Ok(text) => Ok(yaml::from_str(&text).ok()),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
             Err(error) => Err(error).with_context(|| format!("cannot read {}", path.display())),
         }
@@ -89,7 +90,7 @@ impl Memory {
     }
 
     fn write(&self, folder: &Path) -> Result<()> {
-        write(&folder.join(FILE), serde_yaml::to_string(self)?.as_bytes())
+        write(&folder.join(FILE), yaml::to_string(self)?.as_bytes())
     }
 
     /// Removes all saved progress.

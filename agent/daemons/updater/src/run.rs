@@ -16,6 +16,7 @@ use trilith_types::backoff::Backoff;
 use trilith_types::problem::Problem;
 use trilith_types::status::update::{State, Trial};
 use trilith_types::subject::{Plan, Subject as _};
+use trilith_types::yaml;
 
 use crate::Options;
 use crate::look::Machine;
@@ -193,7 +194,7 @@ fn tell(teller: &ProgressReporter, observed: &Observed, session: Option<&Session
 /// Reads the request, if there is one.
 fn read_request() -> Result<Option<Request>> {
     let text = text()?;
-    let request = text.map(|text| serde_yaml::from_str(&text));
+    let request = text.map(|text| yaml::from_str(&text));
     request.transpose().context("cannot parse the request")
 }
 

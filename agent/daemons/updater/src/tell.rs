@@ -7,6 +7,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result};
 use trilith_lifecycle::update::STATE;
 use trilith_types::status::update::{Progress, State};
+use trilith_types::yaml;
 
 /// Writes the state file and the journal when the state changes.
 pub(crate) struct ProgressReporter {
@@ -35,7 +36,7 @@ impl ProgressReporter {
         state.notes.iter().filter(|note| !said.0.notes.contains(note)).for_each(|note| {
             eprintln!("{note}");
         });
-        let text = serde_yaml::to_string(&state)?;
+        let text = yaml::to_string(&state)?;
         *said = (state, lines);
         trilith_host::fs::replace(STATE, text).with_context(|| format!("cannot write {STATE}"))
     }

@@ -14,6 +14,7 @@ use trilith_lifecycle::update::{Disk, Observed, Offer, Place as Where, Step};
 use trilith_lifecycle::versions;
 use trilith_types::names::RootHash;
 use trilith_types::version::Version;
+use trilith_types::yaml;
 
 use crate::fetch::{Fetch, Neighbours, Old, Place};
 use crate::look::{Machine, device};
@@ -324,7 +325,7 @@ fn in_use(version: Version) -> Result<Data> {
     let packages = packages.with_context(|| format!("cannot read {}", description::PACKAGES))?;
     let running = Data { version, formats: formats(&packages)? };
     let text = std::fs::read_to_string(versions::RECORD).unwrap_or_default();
-    let mut data = match serde_yaml::from_str(&text) {
+    let mut data = match yaml::from_str(&text) {
         Ok(setup) => running.with_setup(&setup),
         Err(_) => running,
     };

@@ -17,6 +17,7 @@ use serde::de::DeserializeOwned;
 use trilith_disks::exec;
 use trilith_disks::state::put;
 use trilith_lifecycle::versions::{Major, RECORD, REQUEST, STATE, Setup, State, Step, UNDECIDED};
+use trilith_types::yaml;
 
 /// Select the major versions of Ceph and Postgres. systemd units call this program.
 #[derive(Parser)]
@@ -113,7 +114,7 @@ fn apply(step: Step, setup: &Setup) -> Result<()> {
 }
 
 fn record(setup: &Setup) -> Result<()> {
-    store(RECORD, &serde_yaml::to_string(setup)?)
+    store(RECORD, &yaml::to_string(setup)?)
 }
 
 /// Writes a file in `/var`, whose folder may be missing.
@@ -125,13 +126,13 @@ fn store(path: &str, text: &str) -> Result<()> {
 /// Reads a file; `None`: it does not exist.
 fn read<T: DeserializeOwned>(path: &str) -> Result<Option<T>> {
     let text = existing(fs::read_to_string(path)).with_context(|| format!("cannot read {path}"))?;
-    text.map(|text| serde_yaml::from_str(&text))
+    text.map(|text| yaml::from_str(&text))
         .transpose()
         .with_context(|| format!("cannot parse {path}"))
 }
 
 fn write(path: &str, value: &impl Serialize) -> Result<()> {
-    put(Path::new(path), &serde_yaml::to_string(value)?)
+    put(Path::new(path), &yaml::to_string(value)?)
 }
 
 /// Removes a file, a link or a whole folder, if it exists.

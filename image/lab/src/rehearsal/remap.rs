@@ -10,12 +10,12 @@ use std::fmt;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use serde::Serialize;
-use serde_yaml::{Mapping, Value};
 use trilith_config::cluster_file::{
     Config, DiskKind, DiskSelector, FailureDomain, LinkKind, NetworkName, NicChoice, Node, Osd,
     Transport,
 };
 use trilith_types::names::{ByteSize, IfName, NodeId};
+use trilith_types::yaml::{self, Mapping, Value};
 
 /// A cluster file for the lab.
 #[derive(Debug)]
@@ -54,7 +54,7 @@ pub fn remap(text: &str) -> Result<Remapped> {
         config.nodes.values().any(|node| !node.osds.is_empty()),
         "no node has OSDs: Ceph accepts no writes, and no rollout starts while data is not safe"
     );
-    let file = serde_yaml::from_str(text)?;
+    let file = yaml::from_str(text)?;
     let mut remap = Remap { config: &config, file, changes: Vec::new() };
     remap.rings();
     remap.links()?;
@@ -62,7 +62,7 @@ pub fn remap(text: &str) -> Result<Remapped> {
     remap.machines()?;
     remap.outside();
     remap.memory();
-    let file = serde_yaml::to_string(&remap.file)?;
+    let file = yaml::to_string(&remap.file)?;
     Ok(Remapped { file, changes: remap.changes })
 }
 
@@ -395,9 +395,9 @@ mod tests {
 
     fn lab(change: impl FnOnce(&mut Value)) -> String {
         let text = fs::read_to_string(artifact::cluster("lab.yaml")).unwrap();
-        let mut file: Value = serde_yaml::from_str(&text).unwrap();
+        let mut file: Value = yaml::from_str(&text).unwrap();
         change(&mut file);
-        serde_yaml::to_string(&file).unwrap()
+        yaml::to_string(&file).unwrap()
     }
 
     #[test]

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use anyhow::{Result, anyhow};
 use trilith_config::secrets::Secret;
 use trilith_types::names::{ClusterName, SecretName, SshKey};
+use trilith_types::yaml;
 
 use super::hosts::{Hosts, is_name};
 use super::left_out;
@@ -115,7 +116,7 @@ pub(super) fn convert(inventory: &Inventory) -> Result<Converted> {
 
 /// Formats a text as a YAML string, in quotes where they are needed.
 pub(super) fn quoted(text: &str) -> String {
-    let is_text = matches!(serde_yaml::from_str(text), Ok(serde_yaml::Value::String(_)));
+    let is_text = matches!(yaml::from_str(text), Ok(yaml::Value::String(_)));
     if is_name(text) && is_text { text.to_owned() } else { serde_json::json!(text).to_string() }
 }
 

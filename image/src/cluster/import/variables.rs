@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
 
 use anyhow::{anyhow, bail, ensure};
-use serde_yaml::{Mapping, Value};
+use trilith_types::yaml::{self, Mapping, Value};
 
 use super::hosts::is_name;
 
@@ -289,7 +289,7 @@ impl<'a> Variable<'a> {
 
 /// Parses one file. The messages of the YAML parser are not shown, because they quote values.
 fn document(file: &str, text: &str) -> anyhow::Result<Mapping> {
-    let parsed = serde_yaml::from_str(text).and_then(|mut it: Value| it.apply_merge().map(|()| it));
+    let parsed = yaml::from_str(text).and_then(|mut it: Value| it.apply_merge().map(|()| it));
     let value = parsed.map_err(|error| {
         let line = error.location().map_or_default(|it| format!(":{}", it.line()));
         let message = error.to_string();

@@ -9,6 +9,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::{Deserialize, Serialize};
 use trilith_config::cluster_file::Config;
 use trilith_config::recovery::Code;
+use trilith_types::yaml;
 use zeroize::Zeroizing;
 
 use super::{Recovery, decrypt};
@@ -127,11 +128,10 @@ impl Recovery {
                 (top.join(&name), decrypt(code, &BASE64_STANDARD.decode(&file.sealed)?)?);
             new.folder(output::folder(&path))?;
             if file.is_opened {
-                let mut keys: serde_yaml::Mapping =
-                    serde_yaml::from_slice(&bytes).map_err(|_| anyhow!("{name} has no keys"))?;
+                let mut keys: yaml::Mapping =
+                    yaml::from_slice(&bytes).map_err(|_| anyhow!("{name} has no keys"))?;
                 keys.insert("recipients".into(), lock.recipients().into());
-                bytes =
-                    lock.encrypt(Zeroizing::new(serde_yaml::to_string(&keys)?).as_bytes())?.into();
+                bytes = lock.encrypt(Zeroizing::new(yaml::to_string(&keys)?).as_bytes())?.into();
                 new.private(&path, &bytes)?;
             } else {
                 new.public(&path, &bytes)?;

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 use trilith_types::names::NodeId;
+use trilith_types::yaml;
 
 use crate::output::write_private;
 
@@ -29,7 +30,7 @@ impl Reported {
             )
         };
         let nodes = match std::fs::read_to_string(&path) {
-            Ok(text) => serde_yaml::from_str(&text).with_context(reading)?,
+            Ok(text) => yaml::from_str(&text).with_context(reading)?,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => BTreeMap::new(),
             Err(error) => return Err(error).with_context(reading),
         };
@@ -45,7 +46,7 @@ impl Reported {
     pub(crate) fn add(&mut self, node: NodeId, fingerprint: String) -> Result<()> {
         self.nodes.insert(node, fingerprint);
         let text =
-            serde_yaml::to_string(&self.nodes).context("cannot write the list of nodes as YAML")?;
+            yaml::to_string(&self.nodes).context("cannot write the list of nodes as YAML")?;
         write_private(&self.path, text.as_bytes())
             .with_context(|| format!("cannot write {}", self.path.display()))
     }

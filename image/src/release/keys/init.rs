@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::ensure;
 use clap::Args;
 use time::OffsetDateTime;
+use trilith_types::yaml;
 use uuid::Uuid;
 use zeroize::Zeroizing;
 
@@ -107,8 +108,8 @@ fn create(
     let (first, roots) = (crate::release::block_on(first)?, tuf::folder(&folders.keys));
     new.folder(&folders.keys)?;
     let plain = [
-        (folders.offline(), Zeroizing::new(serde_yaml::to_string(&outside)?.into_bytes())),
-        (folders.online(), Zeroizing::new(serde_yaml::to_string(&inside)?.into_bytes())),
+        (folders.offline(), Zeroizing::new(yaml::to_string(&outside)?.into_bytes())),
+        (folders.online(), Zeroizing::new(yaml::to_string(&inside)?.into_bytes())),
     ];
     for (path, content) in &plain {
         new.private(path, &lock.encrypt(content)?)?;

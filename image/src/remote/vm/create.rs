@@ -183,6 +183,8 @@ fn group(names: &[VmName]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use trilith_types::yaml;
+
     use super::*;
 
     #[test]
@@ -203,7 +205,7 @@ mod tests {
             ("nics: [{network: a}], disks: [{size: 1}]", true),
             ("nics: [{network: a, down: true}], disks: [{size: 1}]", false),
         ] {
-            let spec = serde_yaml::from_str(&format!("{{memory: 1, {fields}}}")).unwrap();
+            let spec = yaml::from_str(&format!("{{memory: 1, {fields}}}")).unwrap();
             assert_eq!(may_be_a_twin(&spec), expected, "{fields}");
         }
     }

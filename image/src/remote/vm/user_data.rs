@@ -5,8 +5,8 @@ use std::path::Path;
 use anyhow::{Context as _, Result, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde_yaml::Value;
 use trilith_config::cluster_file::decode;
+use trilith_types::yaml::{self, Value};
 
 use super::files;
 use crate::exit;
@@ -65,7 +65,7 @@ fn repair(text: &str) -> Result<Option<String>> {
         let has_cr = start[first.len()..].starts_with('\r');
         return Ok(Some(if has_cr { unix.trim_start() } else { start }.to_owned()));
     }
-    let yaml = serde_yaml::from_str::<Value>(&unix);
+    let yaml = yaml::from_str::<Value>(&unix);
     let is_setting = |key: &str| match &yaml {
         Ok(value) => value.get(key).is_some(),
         Err(_) => first.split_once(':').is_some_and(|(name, _)| name == key),
@@ -99,7 +99,7 @@ pub(super) fn with_keys(given: Option<String>, keys: &[String]) -> Result<Option
     if keys.is_empty() {
         return Ok(given);
     }
-    let settings = format!("{HEADER}\nssh_authorized_keys:\n{}", serde_yaml::to_string(keys)?);
+    let settings = format!("{HEADER}\nssh_authorized_keys:\n{}", yaml::to_string(keys)?);
     let Some(given) = given else {
         // The API sets these two for a VM without user data.
         return Ok(Some(settings + "package_update: false\nssh_pwauth: false\n"));
@@ -155,7 +155,7 @@ mod tests {
     #[test]
     fn keys_with_options_are_added_to_user_data() {
         let keys = ["restrict ssh-ed25519 AAAA ssh:".to_owned()];
-        let alone: Value = serde_yaml::from_str(&with_keys(None, &keys).unwrap().unwrap()).unwrap();
+        let alone: Value = yaml::from_str(&with_keys(None, &keys).unwrap().unwrap()).unwrap();
         assert_eq!(alone["ssh_authorized_keys"][0].as_str(), Some(keys[0].as_str()));
         assert_eq!(alone["ssh_pwauth"].as_bool(), Some(false));
         let both = with_keys(Some("#!/bin/sh".to_owned()), &keys).unwrap().unwrap();

@@ -8,6 +8,7 @@ use trilith_tests::command::{attempt, run};
 use trilith_tests::lab::Lab;
 use trilith_tests::quorums::PATIENCE;
 use trilith_tests::scenarios::Scenarios;
+use trilith_types::yaml;
 
 use crate::vms::refused;
 
@@ -19,7 +20,7 @@ pub(super) fn remove_recovery_code(lab: &Lab) -> Result<()> {
     named.and_then(|it| it.remove("trilith-recovery")).context("the lab has no recovery code")?;
     let identity = fs::read_to_string(cluster.identity())?.parse::<age::x25519::Identity>();
     let recipient = identity.map_err(|reason| anyhow!(reason))?.to_public();
-    let encrypted = age::encrypt(&recipient, serde_yaml::to_string(&secrets)?.as_bytes())?;
+    let encrypted = age::encrypt(&recipient, yaml::to_string(&secrets)?.as_bytes())?;
     Ok(fs::write(cluster.file().with_file_name("secrets.age"), encrypted)?)
 }
 

@@ -17,6 +17,7 @@ use trilith_protocol::drain::{
 };
 use trilith_types::backoff::Backoff;
 use trilith_types::names::{NodeId, VmId};
+use trilith_types::yaml;
 
 use super::libvirt::{Answer, Domain, Libvirt, Run};
 use crate::world::process::Process;
@@ -110,7 +111,7 @@ impl Drain {
     fn say(&mut self, state: State) {
         if state != self.state {
             // A write fails only after the end of the process.
-            drop(fs::replace(STATE, serde_yaml::to_string(&state).unwrap_or_default()));
+            drop(fs::replace(STATE, yaml::to_string(&state).unwrap_or_default()));
             self.state = state;
         }
     }
@@ -237,6 +238,6 @@ fn node(name: &str) -> Option<NodeId> {
 
 /// Reads a file in YAML; `None` if there is none.
 fn read<T: DeserializeOwned>(path: &str) -> Result<Option<T>> {
-    let parsed = fs::read(path).ok().map(|data| serde_yaml::from_slice(&data)).transpose();
+    let parsed = fs::read(path).ok().map(|data| yaml::from_slice(&data)).transpose();
     parsed.with_context(|| format!("cannot parse {path}"))
 }

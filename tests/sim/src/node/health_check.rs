@@ -20,6 +20,7 @@ use trilith_types::status::trial::{
     Failed, FailedList, NO_REASON, Spent, TrialFailure, TrialReport, TrialState, Verdict,
 };
 use trilith_types::version::Version;
+use trilith_types::yaml;
 
 use super::{agent, disk, system};
 use crate::world::world;
@@ -32,7 +33,7 @@ fn kept(name: &str) -> PathBuf {
 }
 
 fn read<T: DeserializeOwned>(path: PathBuf) -> Result<Option<T>> {
-    Ok(fs::read(path).ok().map(|text| serde_yaml::from_slice(&text)).transpose()?)
+    Ok(fs::read(path).ok().map(|text| yaml::from_slice(&text)).transpose()?)
 }
 
 /// The releases that have failed on the node of this process.

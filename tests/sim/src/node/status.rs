@@ -14,6 +14,7 @@ use trilith_types::status::{
     Details, Lag, MemberState, NodeIdentity, NodeStatus, PeerStatus, ServiceRole, State,
     SubjectStatus, Values,
 };
+use trilith_types::yaml;
 
 use super::{Defect, disk, vms};
 use crate::world::network::Route;
@@ -54,7 +55,7 @@ fn report<T: DeserializeOwned + Clone + Send + 'static>(server: &Server, path: &
     let text = server.read(path)?;
     server.model::<Parsed<T>>().with(|last| {
         last.take_if(|(known, _)| *known != text);
-        last.get_or_insert_with(|| (text.clone(), serde_yaml::from_slice(&text).ok())).1.clone()
+        last.get_or_insert_with(|| (text.clone(), yaml::from_slice(&text).ok())).1.clone()
     })
 }
 

@@ -14,6 +14,7 @@ use trilith_types::backoff::Backoff;
 use trilith_types::problem::Problem;
 use trilith_types::status::update::{State, Trial};
 use trilith_types::subject::{Plan, Subject as _};
+use trilith_types::yaml;
 
 use super::{disk, health_check, system};
 use crate::world::server::Server;
@@ -94,7 +95,7 @@ impl Updater {
         let before = self.said.clone();
         change(&mut self.said);
         if self.said != before {
-            fs::replace(STATE, serde_yaml::to_string(&self.said)?)?;
+            fs::replace(STATE, yaml::to_string(&self.said)?)?;
         }
         Ok(())
     }
@@ -126,8 +127,7 @@ impl Updater {
 
     fn follow_request(&mut self) -> Result<()> {
         self.text = self.read();
-        let request: Option<Request> =
-            self.text.as_deref().map(serde_yaml::from_slice).transpose()?;
+        let request: Option<Request> = self.text.as_deref().map(yaml::from_slice).transpose()?;
         let both = self.request.as_ref().zip(request.as_ref());
         if !both.is_some_and(|(old, new)| old.means_the_same_as(new)) {
             self.offer = None;

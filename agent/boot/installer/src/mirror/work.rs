@@ -10,6 +10,7 @@ use trilith_disks::{booted, erase, esp, exec, raid, slot, state, trial};
 use trilith_lifecycle::boot::{self, Boot};
 use trilith_lifecycle::mirror::{Observed, State, Step, USED_UP, sole_mark};
 use trilith_lifecycle::slots::{Layout, Part, Release, Slot};
+use trilith_types::yaml;
 
 use super::{report, root};
 use crate::boot_entries;
@@ -31,7 +32,7 @@ pub(super) fn apply(devices: &Devices, observed: &Observed, step: &Step) -> Resu
     match step {
         Step::Promote(disk) => {
             let boot = Boot { disk: disk.clone(), ..booted::record()? };
-            state::put(&Path::new(boot::FOLDER).join(boot::FILE), &serde_yaml::to_string(&boot)?)
+            state::put(&Path::new(boot::FOLDER).join(boot::FILE), &yaml::to_string(&boot)?)
         }
         Step::ReadFrom(slots) => {
             let slots = slots.iter().map(|(disk, slot)| half(disk)?.slot(*slot));

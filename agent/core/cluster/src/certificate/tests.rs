@@ -1,10 +1,12 @@
+use trilith_types::yaml;
+
 use super::*;
 
 const START: u64 = 20_000 * DAY;
 const YEAR: u64 = 365 * DAY;
 
 fn acme(keys: &str) -> Acme {
-    serde_yaml::from_str(&format!("directory: https://{keys}")).unwrap()
+    yaml::from_str(&format!("directory: https://{keys}")).unwrap()
 }
 
 fn with(test: impl FnOnce(Wanted<'_>, &mut Renewal)) {
@@ -85,7 +87,7 @@ fn another_name_directory_or_sealing_key_causes_an_order() {
         state.account = Some(wanted.seal_account("PRIVATE KEY").unwrap());
         assert!(!serde_json::to_string(state).unwrap().contains("PRIVATE KEY"));
         let (acme, sealer) = (&acme("other.test/dir"), &Sealer::new("two".to_owned().into()));
-        let replaced: Sealer = serde_yaml::from_str("{key: two, former: [one]}").unwrap();
+        let replaced: Sealer = yaml::from_str("{key: two, former: [one]}").unwrap();
         for (changed, kept) in [
             (Wanted { name: "other.test", ..wanted }, (true, false)),
             (Wanted { acme, ..wanted }, (false, true)),

@@ -118,6 +118,7 @@ pub(super) fn reaches(records: &Records, nic: &Nic, name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use trilith_types::yaml;
 
     use super::*;
     use crate::networks::changes::ObjectChanges as _;
@@ -148,7 +149,7 @@ mod tests {
             ("office, unfiltered: {}, sriov: macvtap", "virtual function"),
             ("front, rate: 1", "128 KiB"),
         ] {
-            let nic: Nic = serde_yaml::from_str(&format!("{{network: {card}}}")).unwrap();
+            let nic: Nic = yaml::from_str(&format!("{{network: {card}}}")).unwrap();
             let found = format!("{:?}", fault(&nic, &records));
             assert!(found.contains(reason), "{card}: {found}");
         }

@@ -4,6 +4,7 @@ use trilith_types::status::values::{Ceph, Finding, Libvirt as Daemon, Osd, Space
 use trilith_types::status::{
     Details, MemberState, PeerStatus, ServiceRole, SubjectStatus, Values, update,
 };
+use trilith_types::yaml;
 
 use super::*;
 use crate::fencing::Hold;
@@ -229,14 +230,13 @@ pub(crate) fn sample(case: &str) -> Overview {
 
 /// The answers of a [`Case`] in YAML.
 pub(super) fn answers(case: &str) -> Answers {
-    let case: Case = serde_yaml::from_str(case).unwrap();
+    let case: Case = yaml::from_str(case).unwrap();
     case.answers(case.view())
 }
 
 /// Reads YAML with enums as maps, which is their form in the nodes' answers.
 pub(super) fn read_view(text: &str) -> View {
-    let text = serde_yaml::Deserializer::from_str(text);
-    serde_yaml::with::singleton_map_recursive::deserialize(text).unwrap()
+    yaml::from_str_with_enums_as_maps(text).unwrap()
 }
 
 /// `plans/overview`: from the state of a cluster, in short form, to the text on the screen.
@@ -244,7 +244,7 @@ pub(super) fn read_view(text: &str) -> View {
 #[test]
 fn golden_overviews() {
     trilith_golden::check_cases("overview", 14, "screen.txt", |file| {
-        let case: Case = serde_yaml::from_str(file.section("cluster.yaml")).unwrap();
+        let case: Case = yaml::from_str(file.section("cluster.yaml")).unwrap();
         let view = file.optional("view.yaml").map(read_view).or_else(|| case.view());
         let overview = overview(&case.answers(view));
         let json = serde_json::to_string(&overview).unwrap();
@@ -297,7 +297,7 @@ fn table_of_nodes_shows_a_drain() {
 fn suggested_commands_have_the_given_options() {
     let problem = Problem { object: "sdc".into(), reason: "its OSD 3 does not answer".into() };
     let problems = [("osds".to_owned(), vec![problem])].into();
-    let case: Case = serde_yaml::from_str("nodes: 3").unwrap();
+    let case: Case = yaml::from_str("nodes: 3").unwrap();
     let case = Case { problems: [(2, problems)].into(), ..case };
     let answers = Answers { options: " --cluster a.yaml".into(), ..case.answers(None) };
     let attention = overview(&answers).attention;
@@ -310,7 +310,7 @@ fn suggested_commands_have_the_given_options() {
 /// says who is away.
 #[test]
 fn reports_of_the_agents_tell_whether_a_silent_coordinator_is_reached() {
-    let case: Case = serde_yaml::from_str("{nodes: 3, silent: {3: gone}}").unwrap();
+    let case: Case = yaml::from_str("{nodes: 3, silent: {3: gone}}").unwrap();
     let mut answers = case.answers(None);
     assert_eq!(answers.is_reached(node_id(3)), None);
     for (id, silent) in [(1, Some("no answer".to_owned())), (2, None)] {
@@ -324,7 +324,7 @@ fn reports_of_the_agents_tell_whether_a_silent_coordinator_is_reached() {
 /// Texts for people may change with each release.
 #[test]
 fn overview_depends_on_no_text_for_people() {
-    let case: Case = serde_yaml::from_str("{nodes: 4, silent: {3: gone}, down: 2}").unwrap();
+    let case: Case = yaml::from_str("{nodes: 4, silent: {3: gone}, down: 2}").unwrap();
     let mut answers = case.answers(None);
     let before = overview(&answers);
     for asked in answers.nodes.values_mut() {
@@ -337,7 +337,7 @@ fn overview_depends_on_no_text_for_people() {
 
 #[test]
 fn node_that_restarts_for_its_upgrade_is_no_problem() {
-    let case: Case = serde_yaml::from_str("{nodes: 5, silent: {4: gone}}").unwrap();
+    let case: Case = yaml::from_str("{nodes: 5, silent: {4: gone}}").unwrap();
     let view = trilith_golden::section("rollout/it_restarts", "view.yaml");
     let overview = overview(&case.answers(Some(read_view(&view))));
     assert_eq!(overview.nodes[3].state, NodeState::Restarting);
@@ -352,7 +352,7 @@ fn problems_of_high_availability_are_listed_before_a_failure() {
         bmcs: [(name(3), "its BMC does not answer".to_owned())].into(),
         ..Availability::default()
     };
-    let case: Case = serde_yaml::from_str("nodes: 3").unwrap();
+    let case: Case = yaml::from_str("nodes: 3").unwrap();
     let mut answers = Answers { availability: Some(state), ..case.answers(None) };
     let texts = |answers: &Answers| {
         let all = overview(answers).attention.into_iter();

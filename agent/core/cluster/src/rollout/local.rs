@@ -168,10 +168,11 @@ mod tests {
     use trilith_types::status::hosting::Hosting;
     use trilith_types::status::trial::{Spent, Verdict};
     use trilith_types::status::{Details, SubjectStatus};
+    use trilith_types::yaml;
 
     fn local(counted: bool, blessed: bool, updater: &str) -> Local {
         let status = NodeStatus::new("2026.11.21-1".into());
-        let updater = (!updater.is_empty()).then(|| serde_yaml::from_str(updater).unwrap());
+        let updater = (!updater.is_empty()).then(|| yaml::from_str(updater).unwrap());
         let stand = blessed.then_some(TrialState::Proven);
         let (root_hash, told, mover, failed, trouble) = (None, None, None, Vec::new(), None);
         let boot = "b1".into();
@@ -293,10 +294,9 @@ mod tests {
 
     #[test]
     fn a_node_that_shuts_down_is_a_reason_against_the_restart_of_another() {
-        let mut view: View = serde_yaml::from_str(
-            "nodes: {1: {name: n1, coordinator: true}}\nhealth: {zookeeper: {}}",
-        )
-        .unwrap();
+        let mut view: View =
+            yaml::from_str("nodes: {1: {name: n1, coordinator: true}}\nhealth: {zookeeper: {}}")
+                .unwrap();
         let node = Local { shutdown: Some("moves VMs"), ..local(false, false, "") };
         view.nodes.values_mut().next().unwrap().report = node.report(None, None).ok();
         let me = 2_u16.try_into().unwrap();

@@ -88,6 +88,8 @@ pub fn check_unasked(nodes: Vec<NodeName>, capabilities: &[String]) -> Result<()
 
 #[cfg(test)]
 mod tests {
+    use trilith_types::yaml;
+
     use super::*;
     use crate::apply::Configuration;
     use crate::records::format::NEWEST;
@@ -99,7 +101,7 @@ mod tests {
   3: {name: n3, word: {running: '1', proven: true, boot: b}, silent: {why: gone, seconds: 9}}
   4: {name: n4}
 ";
-        serde_yaml::from_str(text).unwrap()
+        yaml::from_str(text).unwrap()
     }
 
     /// Checks a cluster whose version 1 knows this format.

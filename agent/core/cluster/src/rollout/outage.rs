@@ -37,6 +37,8 @@ pub fn against(view: &View, me: NodeId) -> Vec<Problem> {
 
 #[cfg(test)]
 mod tests {
+    use trilith_types::yaml;
+
     use super::*;
 
     #[test]
@@ -51,7 +53,7 @@ mod tests {
             health:
               zookeeper: {1: leader, 2: follower}
               ceph: {quorum: [1, 2], osds: {4: 1}, stop: {4: unsafe}}";
-        let view: View = serde_yaml::from_str(view).unwrap();
+        let view: View = yaml::from_str(view).unwrap();
         let objects = |me: u16| {
             let reasons = against(&view, me.try_into().unwrap());
             reasons.into_iter().map(|it| it.object).collect::<Vec<_>>()

@@ -156,6 +156,7 @@ mod tests {
     use super::*;
     use trilith_types::status::restart_lock::{LockState, Vote};
     use trilith_types::status::{Lag, MemberState, Values, values};
+    use trilith_types::yaml;
 
     fn subject(details: Details) -> SubjectStatus {
         SubjectStatus { details, ..SubjectStatus::waiting("nothing", 0) }
@@ -187,7 +188,7 @@ mod tests {
         let id = |n: u16| NodeId::try_from(n).unwrap();
         let member =
             "{name: n1, word: {running: '1', proven: true, boot: b, parts: {monitor: true}}}";
-        let nodes = [(id(1), serde_yaml::from_str(member).unwrap())].into();
+        let nodes = [(id(1), yaml::from_str(member).unwrap())].into();
         let quorum = |told: BTreeSet<NodeId>| {
             let ceph = Ceph { quorum: told, ..Ceph::default() };
             Health::of(&nodes, Some(ceph), Commits::default()).ceph.unwrap().quorum

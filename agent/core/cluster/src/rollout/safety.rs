@@ -313,6 +313,8 @@ fn machines(view: &View, me: NodeId) -> Option<Problem> {
 
 #[cfg(test)]
 mod tests {
+    use trilith_types::yaml;
+
     use super::*;
 
     #[test]
@@ -323,7 +325,7 @@ mod tests {
                 "nodes: {{1: {{name: n1, coordinator: true}}}}\n\
                  health: {{ceph: {{quorum: [1], osds: {{1: 1}}, stop: {{1: ''}}, lacks_manager: {lacks_manager}}}}}"
             );
-            let view: View = serde_yaml::from_str(&view).unwrap();
+            let view: View = yaml::from_str(&view).unwrap();
             let expected = Vec::from_iter(
                 lacks_manager.then(|| problem("Ceph", "no manager is active".into())),
             );
@@ -340,7 +342,7 @@ mod tests {
                 "nodes: {{1: {{name: n1, coordinator: true}}{others}}}\n\
                  health: {{ceph: {{quorum: [1], osds: {{1: 1}}, stop: {{1: unsafe}}}}}}"
             );
-            let view: View = serde_yaml::from_str(&view).unwrap();
+            let view: View = yaml::from_str(&view).unwrap();
             against_daemon(&view, Daemon::Osd, NodeId::try_from(1_u16).unwrap()).len()
         };
         assert_eq!([reasons(""), reasons(", 2: {name: n2, coordinator: false}")], [0, 1]);

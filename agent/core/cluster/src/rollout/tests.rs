@@ -1,5 +1,7 @@
 use std::fmt::Write as _;
 
+use trilith_types::yaml;
+
 use super::command::{Command, Operator, command};
 use super::*;
 use crate::vms::placement::rollout::Vms;
@@ -23,7 +25,7 @@ fn golden_answers() {
 #[test]
 fn golden_places() {
     trilith_golden::check_cases("placement", 13, "answers.txt", |case| {
-        let view: View = match serde_yaml::from_str(case.section("view.yaml")) {
+        let view: View = match yaml::from_str(case.section("view.yaml")) {
             Ok(view) => view,
             Err(error) => return format!("{error}\n"),
         };
@@ -43,8 +45,8 @@ fn golden_places() {
 }
 
 /// Reads YAML with enums as maps, which is their form in the stored JSON.
-fn read_view(text: &str) -> Result<View, serde_yaml::Error> {
-    serde_yaml::with::singleton_map_recursive::deserialize(serde_yaml::Deserializer::from_str(text))
+fn read_view(text: &str) -> Result<View, yaml::Error> {
+    yaml::from_str_with_enums_as_maps(text)
 }
 
 fn answers(view: &View) -> String {

@@ -3,8 +3,8 @@
 //! The SSH keys are in `meta-data`, so the user data of a person stays as it is, whatever its format. cloud-init gives
 //! them to the default user of the image. No user gets a password.
 
-use serde_yaml::Value;
 use trilith_types::names::{SshKey, VmId, VmName};
+use trilith_types::yaml::{self, Value};
 
 use metadata::Metadata;
 
@@ -71,7 +71,7 @@ fn user_data(given: Option<&str>) -> Result<String, SeedError> {
     if !text.starts_with(CLOUD_CONFIG) || LISTS.iter().any(|it| text.starts_with(it)) {
         return Ok(text.to_owned());
     }
-    let reason = match serde_yaml::from_str(text) {
+    let reason = match yaml::from_str(text) {
         Ok(Value::Mapping(_) | Value::Null) => return Ok(text.to_owned()),
         Ok(_) => "it is a list or a single value".to_owned(),
         Err(error) => error.to_string(),
@@ -129,7 +129,7 @@ mod tests {
             else {
                 panic!("{files:?}")
             };
-            let metadata: Value = serde_yaml::from_str(metadata).unwrap();
+            let metadata: Value = yaml::from_str(metadata).unwrap();
             assert_eq!(metadata["local-hostname"], Value::from(name));
             assert_eq!(metadata["instance-id"], Value::from(ID));
             assert!(metadata["public-keys"][0].as_str().unwrap().starts_with(KEY));

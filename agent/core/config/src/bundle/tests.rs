@@ -1,5 +1,7 @@
 use std::assert_matches;
 
+use trilith_types::yaml;
+
 use super::*;
 use crate::bundle::sample as signed;
 use crate::secrets::Secret;
@@ -26,7 +28,7 @@ fn bundle_survives_writing_and_reading() {
         assert_eq!(bundle.node, id(node));
         assert_eq!(bundle.config, cluster_file::load(cluster).unwrap());
         assert_eq!(bundle.secrets, secrets);
-        let raw: RawBundle = serde_yaml::from_str(&text).unwrap();
+        let raw: RawBundle = yaml::from_str(&text).unwrap();
         assert_eq!(raw.cluster, cluster, "verbatim");
     }
 }
@@ -45,7 +47,7 @@ fn bundle_may_have_what_older_releases_accepted() {
 fn bundle_keeps_the_line_breaks_of_the_cluster_file() {
     let dos = HOMELAB.replace('\n', "\r\n");
     let text = signed::bundle(id(1), &dos, &secrets(HOMELAB, 1)).unwrap();
-    let raw: RawBundle = serde_yaml::from_str(&text).unwrap();
+    let raw: RawBundle = yaml::from_str(&text).unwrap();
     assert_eq!(raw.cluster, dos);
 }
 

@@ -7,6 +7,7 @@ mod lookalikes; // characters that look like others, or like nothing
 use std::fmt;
 
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
+use trilith_types::yaml;
 
 use super::problem::Position;
 use super::spots::{NOT_YAML, Reason, Refusal, Spot, Spots};
@@ -49,7 +50,7 @@ pub(super) fn parse(text: &str) -> Result<(Node, Spots), Refusal> {
 
 fn parse_yaml(text: &str) -> Result<(Node, Spots), Refusal> {
     let spots = Spots::locate(text)?;
-    let value: Value = serde_yaml::from_str(text).map_err(|error| not_yaml(&error))?;
+    let value: Value = yaml::from_str(text).map_err(|error| not_yaml(&error))?;
     let node = join(value, Spot::ROOT, &spots)?;
     Ok((node, spots))
 }
@@ -89,7 +90,7 @@ fn indented_by_tab(text: &str, refusal: &Refusal) -> Option<Refusal> {
     Some(Refusal { position, reason: Reason::Rule(reason), help: Some("write blanks instead") })
 }
 
-fn not_yaml(error: &serde_yaml::Error) -> Refusal {
+fn not_yaml(error: &yaml::Error) -> Refusal {
     let position = error.location().map_or(START, |location| Position {
         line: location.line(),
         column: location.column(),

@@ -141,6 +141,7 @@ mod tests {
     use crate::secrets::sample;
     use trilith_types::status::values::Data;
     use trilith_types::status::{Details, State};
+    use trilith_types::yaml;
 
     fn secrets() -> NodeSecrets {
         let text = include_str!("../../../../../tests/clusters/valid/homelab.yaml");
@@ -154,7 +155,7 @@ mod tests {
     fn every_secret_is_replaced_and_nothing_else() {
         let mut secrets = secrets();
         let redactor = Redactor::new(&secrets);
-        let yaml = serde_yaml::to_string(&secrets).unwrap();
+        let yaml = yaml::to_string(&secrets).unwrap();
         let clean = redactor.clean(&yaml);
         for kept in [&secrets.ceph.fsid, "BEGIN PRIVATE KEY", "BEGIN CERTIFICATE"] {
             assert!(clean.contains(kept), "{kept}");

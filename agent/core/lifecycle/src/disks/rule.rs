@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use trilith_config::cluster_file::{DiskKind, DiskSelector, Transport};
 use trilith_types::names::{ByteSize, DiskId, Wwn, is_device_name};
+use trilith_types::yaml;
 
 use super::Block;
 use super::names::is_same_model;
@@ -20,7 +21,7 @@ pub impl DiskSelector {
     fn parse(text: &str) -> Result<DiskSelector, String> {
         let text = text.trim();
         let braces = if text.starts_with('{') { text.to_owned() } else { format!("{{{text}}}") };
-        let rule = serde_yaml::from_str::<Self>(&braces).map_err(|error| error.to_string())?;
+        let rule = yaml::from_str::<Self>(&braces).map_err(|error| error.to_string())?;
         if rule == Self::default() {
             return Err("the rule is empty; write for example {kind: ssd, min_size: 400GB}".into());
         }

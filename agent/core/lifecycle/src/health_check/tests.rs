@@ -10,14 +10,15 @@ use trilith_types::status::trial::{
     Failed, FailedList, NO_REASON, Spent, TrialFailure, TrialReport, TrialState, Verdict,
 };
 use trilith_types::status::{Faults, ServiceRole, State};
+use trilith_types::yaml;
 
 use super::*;
 
 #[test]
 fn golden_verdicts() {
     trilith_golden::check_cases("health_check", 20, "verdict.txt", |case| {
-        let before: Result<Before, _> = serde_yaml::from_str(case.section("before.yaml"));
-        let now: Result<Now, _> = serde_yaml::from_str(case.section("now.yaml"));
+        let before: Result<Before, _> = yaml::from_str(case.section("before.yaml"));
+        let now: Result<Now, _> = yaml::from_str(case.section("now.yaml"));
         match (before, now) {
             (Ok(before), Ok(now)) => {
                 is_proven_by_itself(&now);
@@ -39,7 +40,7 @@ fn golden_verdicts() {
 #[test]
 fn the_verdict_of_a_coordinator_without_its_thousand_sessions_is_short() {
     let now = trilith_golden::section("health_check/session_not_established", "now.yaml");
-    let mut now: Now = serde_yaml::from_str(&now).unwrap();
+    let mut now: Now = yaml::from_str(&now).unwrap();
     let status = now.status.as_mut().unwrap();
     let mut parts = Parts::of(status, &now.links);
     parts.bgp = (0..1000).map(|number| format!("hv{number}")).collect();
@@ -54,7 +55,7 @@ fn the_verdict_of_a_coordinator_without_its_thousand_sessions_is_short() {
 /// A healthy node, except for its services.
 fn with_services(state: State, faults: Option<Faults>) -> Now {
     let now = trilith_golden::section("health_check/all_back", "now.yaml");
-    let mut now: Now = serde_yaml::from_str(&now).unwrap();
+    let mut now: Now = yaml::from_str(&now).unwrap();
     let services = now.status.as_mut().unwrap().subjects.get_mut("services").unwrap();
     (services.state, services.last_faults) = (state, faults);
     now
@@ -236,7 +237,7 @@ fn a_site_outage_does_not_count_as_trial_time() {
               has_converged: true, has_settled: true, steps_applied: 0, passes: 0, last_pass_us: 0}}}}}}}}"
         )
     };
-    let verdict = |text: &str| evaluate(&before, &serde_yaml::from_str(text).unwrap());
+    let verdict = |text: &str| evaluate(&before, &yaml::from_str(text).unwrap());
     let (gone, back) = (verdict(&status(", silent: 'no answer'")), verdict(&status("")));
     assert_matches!(gone, Verdict::Inconclusive { .. });
     assert_eq!(back, Verdict::Proven);

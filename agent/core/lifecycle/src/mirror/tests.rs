@@ -1,6 +1,7 @@
 //! Plans for disks that are added, fail and return.
 
 use proptest::prelude::*;
+use trilith_types::yaml;
 
 use super::*;
 use crate::boot::{MIRROR_TYPE, ROOT_TYPE};
@@ -13,12 +14,12 @@ fn running() -> RootHash {
 }
 
 fn desired() -> Desired {
-    serde_yaml::from_str("{disk: {serial: A}, mirror: {model: Small}}").unwrap()
+    yaml::from_str("{disk: {serial: A}, mirror: {model: Small}}").unwrap()
 }
 
 fn new(serial: &str) -> Disk {
     let about = format!("block: {{serial: {serial}, model: Small, size: {SIZE}}}");
-    Disk { about: serde_yaml::from_str(&about).unwrap(), sector: 512, ..Disk::default() }
+    Disk { about: yaml::from_str(&about).unwrap(), sector: 512, ..Disk::default() }
 }
 
 /// A disk with the partitions of the mirror.

@@ -1,6 +1,8 @@
 use std::assert_matches;
 use std::fmt::Write as _;
 
+use trilith_types::yaml;
+
 use super::*;
 use crate::versions::Setup;
 
@@ -70,13 +72,13 @@ fn chunks_come_first_when_most_data_is_in_place() {
 fn a_manifest_is_written_as_it_is_read() {
     let text = trilith_golden::section("release/a_security_round", "next.yaml");
     let manifest = Manifest::parse(&text).unwrap();
-    let written = serde_yaml::to_string(&manifest).unwrap();
+    let written = yaml::to_string(&manifest).unwrap();
     assert_eq!(Manifest::parse(&written).unwrap(), manifest);
 }
 
 #[test]
 fn formats_follow_from_the_packages() {
-    let text = serde_yaml::to_string(&formats(PACKAGES).unwrap()).unwrap();
+    let text = yaml::to_string(&formats(PACKAGES).unwrap()).unwrap();
     let lines: Vec<&str> = text.lines().map(str::trim).collect();
     let text = lines.join(" ").replace(": reads:", ":\n reads:").replace("' ", "'\n");
     for line in [

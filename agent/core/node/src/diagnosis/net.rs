@@ -103,11 +103,13 @@ fn address(address: &ObservedAddress) -> String {
 
 #[cfg(test)]
 mod tests {
+    use trilith_types::yaml;
+
     use super::*;
 
     #[test]
     fn the_network_report_shows_links_routes_and_sessions() {
-        let net: Net = serde_yaml::from_str(
+        let net: Net = yaml::from_str(
             "
 links:
   - {name: eth0, kind: nic, mac: '52:54:00:00:01:01', driver: virtio_net, mtu: 1500, up: true, carrier: true}

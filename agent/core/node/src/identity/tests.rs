@@ -1,6 +1,7 @@
 use trilith_config::bundle::sample as signed;
 use trilith_config::secrets::sample;
 use trilith_types::names::NodeId;
+use trilith_types::yaml;
 
 use super::*;
 
@@ -20,7 +21,7 @@ fn machine(mac: &str) -> Machine {
     let link =
         format!("{{name: eth0, kind: nic, mac: '02:00:00:00:00:01', permanent_mac: '{mac}'}}");
     let bond = "{name: bond0, kind: !other bond, mac: '52:54:00:00:03:00'}";
-    let links = [link.as_str(), bond].map(|link| serde_yaml::from_str(link).unwrap());
+    let links = [link.as_str(), bond].map(|link| yaml::from_str(link).unwrap());
     let firmware = Firmware {
         serial: Some(" SN-7 ".into()),
         uuid: Some("1B4E28BA-2FA1-11D2-883F-0016D3CCA427".into()),

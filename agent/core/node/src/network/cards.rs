@@ -95,16 +95,17 @@ fn settings(Card { tso, gro, fec, firmware_lldp }: Card, driver: Option<&str>) -
 mod tests {
     use crate::network::{Desired, Network, Observed};
     use trilith_types::subject::Subject as _;
+    use trilith_types::yaml;
 
     #[test]
     fn a_refused_setting_lets_the_network_settle() {
         let count = |card: &str, made: &str| {
             let links = "links: {p1: {kind: !nic {name: eth1}}}";
             let desired: Desired =
-                serde_yaml::from_str(&format!("{links}\ncards:\n  p1: {card}")).unwrap();
+                yaml::from_str(&format!("{links}\ncards:\n  p1: {card}")).unwrap();
             let links =
                 "links: [{name: eth1, index: 1, kind: nic, up: true, carrier: true, group: 29810}]";
-            let mut observed: Observed = serde_yaml::from_str(links).unwrap();
+            let mut observed: Observed = yaml::from_str(links).unwrap();
             observed.cards.entry(1).or_default().insert("encoding".into(), made.into());
             let plan = Network::plan(&desired, &observed);
             (plan.steps.len(), plan.problems.len())

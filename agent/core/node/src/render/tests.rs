@@ -8,6 +8,7 @@ use trilith_config::secrets::certificate::Certificate;
 use trilith_config::secrets::services::{COORDINATORS, Entry, LibvirtUse, join};
 use trilith_config::secrets::{Ceph, Identity, NodeSecrets, Postgres, Secret, ZooKeeper, sample};
 use trilith_types::names::{NodeId, SecretName};
+use trilith_types::yaml;
 
 use super::{Facts, services};
 use crate::services::owned::{self, libvirt};
@@ -131,8 +132,7 @@ fn files(desired: &Desired) -> String {
 }
 
 fn units(desired: &Desired) -> String {
-    serde_yaml::to_string(&desired.units).unwrap()
-        + &serde_yaml::to_string(&desired.instances).unwrap()
+    yaml::to_string(&desired.units).unwrap() + &yaml::to_string(&desired.instances).unwrap()
 }
 
 /// Units and files must be recognised as the agent's when they are no longer desired.

@@ -2,6 +2,7 @@
 
 use trilith_config::secrets::services::Entry;
 use trilith_lifecycle::mirror;
+use trilith_types::yaml;
 
 use super::Facts;
 use crate::services::owned::var::{SECRETS, UNIT};
@@ -20,7 +21,7 @@ pub fn desired(facts: Facts<'_>) -> Desired {
         desired.units.insert(UNIT, DesiredUnit::default().restarts_on(format!("{SECRETS}/")));
     }
     if let Some(rules) = mirror::Desired::of(facts.config, facts.node) {
-        let text = serde_yaml::to_string(&rules).unwrap_or_default();
+        let text = yaml::to_string(&rules).unwrap_or_default();
         desired.files.insert(mirror::REQUEST.into(), File::secret(&text, Owner::default()));
     }
     desired

@@ -2,6 +2,8 @@
 
 mod converges; // properties against a simulated host
 
+use trilith_types::yaml;
+
 use super::*;
 
 #[test]
@@ -13,7 +15,7 @@ fn golden_plans() {
 fn a_unit_is_outdated_until_its_restart_has_ended() {
     let desired =
         "{units: {a.service: {reads: {/a: restart}}}, files: {/a: {content: new, mode: 0}}}";
-    let desired: Desired = serde_yaml::from_str(desired).unwrap();
+    let desired: Desired = yaml::from_str(desired).unwrap();
     for (content, marks, state, expected) in [
         ("old", "", "active, job: false", true),
         ("new", "a.service: restart", "active, job: false", true),
@@ -25,7 +27,7 @@ fn a_unit_is_outdated_until_its_restart_has_ended() {
             "{{files: {{/a: {{content: {content}, mode: 0}}}}, pending: {{{marks}}}, \
              units: !units {{a.service: {{load: loaded, result: success, active: {state}}}}}}}"
         );
-        let observed = serde_yaml::from_str(&text).unwrap();
+        let observed = yaml::from_str(&text).unwrap();
         assert_eq!(outdated(&desired, &observed).is_some(), expected, "{text}");
     }
 }

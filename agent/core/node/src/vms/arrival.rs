@@ -174,6 +174,7 @@ mod tests {
     use super::*;
     use crate::vms::definition::{Processor, definition};
     use trilith_types::vms::features::Features;
+    use trilith_types::yaml;
 
     /// A definition with UEFI, a TPM, an ISO image, network cards and all settings of the board.
     fn ordered() -> String {
@@ -190,8 +191,7 @@ mod tests {
             address_bits: 46,
             has_nested_vmx: true,
         };
-        let (order, desired) =
-            (serde_yaml::from_str(order).unwrap(), serde_yaml::from_str(desired).unwrap());
+        let (order, desired) = (yaml::from_str(order).unwrap(), yaml::from_str(desired).unwrap());
         definition(&vm, &order, &desired, processor).unwrap()
     }
 

@@ -40,6 +40,8 @@ fn last(spec: &Spec) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use trilith_types::yaml;
+
     use super::*;
 
     #[test]
@@ -57,7 +59,7 @@ mod tests {
         ] {
             let text =
                 format!("{{memory: 1, disks: [{{size: 1}}, {{size: 1}}, {{size: 1}}], {fields}}}");
-            let spec: Spec = serde_yaml::from_str(&text).unwrap();
+            let spec: Spec = yaml::from_str(&text).unwrap();
             let mut places =
                 vec![(of(&spec, Boot::Cd), "cd".into()), (of_network(&spec), "net".into())];
             places.extend((0..3).map(|it| (of_disk(&spec, it), format!("disk{it}"))));

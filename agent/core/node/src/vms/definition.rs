@@ -283,6 +283,7 @@ pub fn escaped(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use serde::Deserialize;
+    use trilith_types::yaml;
 
     use super::*;
 
@@ -305,7 +306,7 @@ mod tests {
         }
         trilith_golden::check_cases("vm_definitions", 5, "domain.xml", |file| {
             let Case { kvm, hidden, desired, order } =
-                match serde_yaml::from_str(file.section("case.yaml")) {
+                match yaml::from_str(file.section("case.yaml")) {
                     Ok(case) => case,
                     Err(error) => return format!("{error}\n"),
                 };

@@ -140,6 +140,7 @@ pub(super) fn clock(spec: &Spec, has_hyper_v: bool) -> String {
 mod tests {
     use super::*;
     use trilith_types::vms::features::Features;
+    use trilith_types::yaml;
 
     #[test]
     fn nested_windows_gets_evmcs_only_with_vmx() {
@@ -151,8 +152,7 @@ mod tests {
             ("revision: 3, no_nesting: true", "", true, [false; 3]),
             ("revision: 2", "", true, [false; 3]),
         ] {
-            let spec =
-                serde_yaml::from_str(&format!("{{memory: 1, hardware: {{{hardware}}}}}")).unwrap();
+            let spec = yaml::from_str(&format!("{{memory: 1, hardware: {{{hardware}}}}}")).unwrap();
             let hidden: &Features = &hidden.split_whitespace().collect();
             let xml =
                 hyper_v(&spec, Processor { kvm: true, hidden, address_bits: 46, has_nested_vmx });

@@ -1,8 +1,8 @@
 //! Finds the top-level keys of a cluster file in its text. So a change of one key keeps the
 //! comments and the spelling of all others.
 
-use serde_yaml::Value;
 use trilith_types::names::NodeId;
+use trilith_types::yaml::{self, Value};
 
 /// A text, divided at one of its top-level keys.
 pub struct Section<'a> {
@@ -86,7 +86,7 @@ fn is_remark(line: &str) -> bool {
 /// The ID of a node, given its item in the list. `None`: the item is not complete without other
 /// parts of the file.
 pub(super) fn id(item: &str) -> Option<NodeId> {
-    let list: Value = serde_yaml::from_str(item).ok()?;
+    let list: Value = yaml::from_str(item).ok()?;
     let id = list.as_sequence()?.first()?.get("id")?;
     let number = id.as_u64().or_else(|| id.as_str()?.parse().ok())?;
     NodeId::try_from(u16::try_from(number).ok()?).ok()

@@ -7,6 +7,7 @@ use trilith_config::cluster_file::{self, Severity, load};
 use trilith_config::operators::who;
 use trilith_config::secrets::certificate::Certificate;
 use trilith_config::secrets::sample::Authority;
+use trilith_types::yaml;
 
 use super::sections::Section;
 use super::*;
@@ -20,7 +21,7 @@ fn template() -> String {
 }
 
 fn found(servers: &str) -> Vec<Found> {
-    serde_yaml::from_str(servers).unwrap()
+    yaml::from_str(servers).unwrap()
 }
 
 fn three_equal_servers() -> Vec<Found> {
@@ -131,7 +132,7 @@ fn the_file_on_the_medium_has_key_certificate_and_authority() {
 
 #[test]
 fn only_network_cards_that_are_down_are_set_up() {
-    let link = |text: &str| serde_yaml::from_str::<ObservedLink>(text).unwrap();
+    let link = |text: &str| yaml::from_str::<ObservedLink>(text).unwrap();
     let links = [
         link("{name: eno1, kind: nic}"),
         link("{name: eno2, kind: nic, up: true}"),

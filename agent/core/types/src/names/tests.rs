@@ -5,15 +5,16 @@ use std::fmt::Debug;
 use serde::de::DeserializeOwned;
 
 use super::*;
+use crate::yaml;
 
 /// Checks that YAML texts are accepted or refused.
 fn table<T: DeserializeOwned + Debug>(good: &[&str], bad: &[&str]) {
     for text in good {
-        let read = serde_yaml::from_str::<T>(text);
+        let read = yaml::from_str::<T>(text);
         assert!(read.is_ok(), "{text} was refused: {read:?}");
     }
     for text in bad {
-        let read = serde_yaml::from_str::<T>(text);
+        let read = yaml::from_str::<T>(text);
         assert!(read.is_err(), "{text} was accepted: {read:?}");
     }
 }
@@ -121,10 +122,10 @@ fn numbers_with_units_are_checked() {
 #[test]
 fn values_with_units_survive_writing_and_reading() {
     for text in ["0ms", "1500ms", "30s", "90s", "2m", "36h", "2d"] {
-        assert_eq!(serde_yaml::from_str::<Period>(text).unwrap().to_string(), text);
+        assert_eq!(yaml::from_str::<Period>(text).unwrap().to_string(), text);
     }
     for text in ["0B", "1536B", "900GB", "8GiB", "1TiB"] {
-        assert_eq!(serde_yaml::from_str::<ByteSize>(text).unwrap().to_string(), text);
+        assert_eq!(yaml::from_str::<ByteSize>(text).unwrap().to_string(), text);
     }
 }
 
@@ -134,9 +135,8 @@ fn messages_end_with_the_text_to_write_instead() {
     fn message<T: TryFrom<String, Error = BadValue> + Debug>(text: &str) -> String {
         T::try_from(text.to_owned()).unwrap_err().0
     }
-    let size = |text: &str| {
-        serde_yaml::from_str::<ByteSize>(&format!("'{text}'")).unwrap_err().to_string()
-    };
+    let size =
+        |text: &str| yaml::from_str::<ByteSize>(&format!("'{text}'")).unwrap_err().to_string();
     for (message, instead) in [
         (message::<NodeName>("PVE-01"), "pve-01"),
         (message::<ClusterName>("My Lab"), "my-lab"),

@@ -5,6 +5,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::yaml;
+
 mod failed; // releases that have failed on a node
 mod spent; // time that a boot on trial has used
 
@@ -52,16 +54,16 @@ impl TrialReport {
     ///
     /// # Errors
     /// None in practice: every report can be written.
-    pub fn text(&self) -> Result<String, serde_yaml::Error> {
-        serde_yaml::to_string(self)
+    pub fn text(&self) -> Result<String, yaml::Error> {
+        yaml::to_string(self)
     }
 
     /// Reads the report from that text.
     ///
     /// # Errors
     /// The text is not a report.
-    pub fn parse(text: &str) -> Result<Self, serde_yaml::Error> {
-        serde_yaml::from_str(text)
+    pub fn parse(text: &str) -> Result<Self, yaml::Error> {
+        yaml::from_str(text)
     }
 
     /// The report as lines of text, empty if there is nothing to report. Indented lines belong to the line before them.

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::names::RootHash;
 use crate::problem::Problem;
 use crate::version::Version;
+use crate::yaml;
 
 /// The state of a node's updates.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -89,8 +90,8 @@ impl State {
     ///
     /// # Errors
     /// The text has another form.
-    pub fn parse(text: &str) -> Result<Self, serde_yaml::Error> {
-        serde_yaml::from_str(text)
+    pub fn parse(text: &str) -> Result<Self, yaml::Error> {
+        yaml::from_str(text)
     }
 
     /// Records a failed pass of the updater. Without a request, a failure counts only while the updater has begun the withdrawn

@@ -13,6 +13,7 @@ use trilith_node::ceph::osds::crashes::DOWN;
 use trilith_node::ceph::osds::records::{EXTENSION, RECORDS, USED_UP};
 use trilith_node::ceph::osds::removal::{PROGRESS, Stage};
 use trilith_node::ceph::osds::{Desired, FOLDER, Observed, Osds, PREFIX, Request, Step, UNITS};
+use trilith_types::yaml;
 
 use super::admin_socket;
 use super::files::{self, ANYTHING, FileError, Watched};
@@ -273,11 +274,11 @@ impl Places {
 
 /// Reads a file with YAML; `None` if it is missing, or in the format of another version.
 pub(super) fn load<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, FileError> {
-    Ok(files::read(path)?.and_then(|file| serde_yaml::from_str(&file.text).ok()))
+    Ok(files::read(path)?.and_then(|file| yaml::from_str(&file.text).ok()))
 }
 
 pub(super) fn store(path: &Path, value: &impl Serialize) -> Result<(), FileError> {
-    let text = serde_yaml::to_string(value).map_err(|error| FileError::Write {
+    let text = yaml::to_string(value).map_err(|error| FileError::Write {
         path: path.into(),
         source: std::io::Error::other(error),
     })?;

@@ -12,6 +12,7 @@ use trilith_lifecycle::mirror;
 use trilith_node::var_space::{
     CLEANED, Desired, ENCRYPTION, Entry, FOLDER, Observed, Remove, Var, WATCHED,
 };
+use trilith_types::yaml;
 
 use super::files::Watched;
 use crate::reconcile::{Host, HostError};
@@ -59,9 +60,7 @@ fn look() -> Result<Observed, VarError> {
         files: about.files(),
         free_files: about.files_available(),
         encryption: fs::read_to_string(ENCRYPTION).ok().map(|it| it.trim().to_owned()),
-        mirror: fs::read_to_string(mirror::STATE)
-            .ok()
-            .and_then(|it| serde_yaml::from_str(&it).ok()),
+        mirror: fs::read_to_string(mirror::STATE).ok().and_then(|it| yaml::from_str(&it).ok()),
         ..Observed::default()
     };
     for cleaned in &CLEANED {

@@ -6,6 +6,7 @@ use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 use ratatui::buffer::{Buffer, Cell};
 use trilith_golden::check_file;
+use trilith_types::yaml;
 
 use super::*;
 
@@ -72,7 +73,7 @@ fn line(terminal: &Terminal<TestBackend>, columns: u16, row: u16) -> String {
 }
 
 fn status(text: &str) -> NodeStatus {
-    serde_yaml::from_str(text).unwrap()
+    yaml::from_str(text).unwrap()
 }
 
 fn subjects(last: &str) -> String {
@@ -190,7 +191,7 @@ nodes: []
 quorums: []
 rollout: {state: idle}
 older_bundles: []";
-    let cluster = Some(Cluster::of(serde_yaml::from_str(overview).unwrap()));
+    let cluster = Some(Cluster::of(yaml::from_str(overview).unwrap()));
     let mut screen = Screen { cluster, ..shows(&subjects("state: converged")) };
     let mut terminal = Terminal::new(TestBackend::new(80, 24)).unwrap();
     terminal.draw(|frame| draw(frame, &mut screen)).unwrap();

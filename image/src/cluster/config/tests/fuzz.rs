@@ -6,10 +6,10 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::{Duration, Instant};
 
-use serde_yaml::Value;
 use trilith_config::cluster_file::{self, Checked, Severity};
 use trilith_golden::Case;
 use trilith_node::explain::explain;
+use trilith_types::yaml::{self, Value};
 
 use super::{cluster_files, files, render};
 
@@ -193,11 +193,11 @@ fn change_tree(text: &mut String, dice: &mut Dice) {
     if text.len() > 30_000 {
         return;
     }
-    let Ok(mut tree) = serde_yaml::from_str::<Value>(text) else { return };
+    let Ok(mut tree) = yaml::from_str::<Value>(text) else { return };
     for _ in 0..=dice.below(3) {
         change_value(&mut tree, dice);
     }
-    if let Ok(changed) = serde_yaml::to_string(&tree) {
+    if let Ok(changed) = yaml::to_string(&tree) {
         *text = changed;
     }
 }
@@ -236,7 +236,7 @@ fn other_value(dice: &mut Dice) -> Value {
         2 => Value::from(dice.next()),
         3 => Value::from(dice.below(300)),
         4 => Value::Sequence(vec![Value::Null]),
-        5 => Value::Mapping(serde_yaml::Mapping::new()),
+        5 => Value::Mapping(yaml::Mapping::new()),
         6 => Value::from(-1.5),
         _ => Value::from(*dice.pick(&TOKENS)),
     }

@@ -5,6 +5,7 @@ use tough::editor::RepositoryEditor;
 use tough::editor::signed::PathExists;
 use trilith_config::secrets::Secret;
 use trilith_lifecycle::release::Download;
+use trilith_types::yaml;
 
 use super::*;
 use crate::cluster::KeyPair;
@@ -70,7 +71,7 @@ fn release(folder: &Path, version: &str) {
         packages: put("packages.txt", b""),
         sbom: put("spdx.json", b""),
     };
-    put("yaml", serde_yaml::to_string(&manifest).unwrap().as_bytes());
+    put("yaml", yaml::to_string(&manifest).unwrap().as_bytes());
 }
 
 impl World {

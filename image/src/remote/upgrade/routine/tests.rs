@@ -2,6 +2,7 @@ use std::fmt::Write as _;
 
 use trilith_cluster::rollout::View;
 use trilith_types::names::Channel;
+use trilith_types::yaml;
 
 use super::plan::{check_site, has_begun, next_version};
 use super::*;
@@ -35,7 +36,7 @@ fn decide<T>(
         )
         .unwrap();
     }
-    let view: View = serde_yaml::from_str(&text).unwrap();
+    let view: View = yaml::from_str(&text).unwrap();
     let release = |text: &&str| {
         let mut words = text.trim_start_matches('-').split(' ');
         Published {
@@ -128,7 +129,7 @@ fn a_version_of_a_lost_folder_that_a_node_has_tried_is_not_built_again() {
         let text = format!(
             "nodes: {{1: {{name: n1, word: {{running: '2', proven: true, boot: a, {tried}}}}}}}"
         );
-        let (view, channel) = (serde_yaml::from_str(&text).unwrap(), Channel::stable());
+        let (view, channel) = (yaml::from_str(&text).unwrap(), Channel::stable());
         let facts = Facts {
             view: &view,
             without: &BTreeSet::new(),

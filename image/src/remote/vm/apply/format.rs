@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Result;
 use serde::Serialize;
 use serde_json::{Value, json};
-use serde_yaml::Value as Yaml;
 use trilith_cluster::vms::api::{ViewState, VmView};
 use trilith_cluster::vms::file::{
     GroupEntry, ImageEntry, NetworkEntry, VmEntry, VmFile, VmOptions, VolumeEntry, schemas,
@@ -15,6 +14,8 @@ use trilith_types::names::{ByteSize, NetName, Period, Unit};
 use trilith_types::networks::{DEFAULT_TENANT, Group, Kind, Network};
 use trilith_types::vms::Power;
 use trilith_types::vms::volumes::POOL;
+use trilith_types::yaml;
+use trilith_types::yaml::Value as Yaml;
 
 use super::state::State;
 
@@ -93,7 +94,7 @@ pub(super) fn dump(state: &State, name: &str) -> Result<String> {
         volumes: volumes.map(|it| (it.name.to_string(), volume(it))).collect(),
         vms: vms.map(|it| (it.name.to_string(), vm(it, state))).collect(),
     };
-    Ok(serde_yaml::to_string(&with_units(serde_yaml::to_value(file)?, ""))?)
+    Ok(yaml::to_string(&with_units(yaml::to_value(file)?, ""))?)
 }
 
 /// The entry of a network.
@@ -163,7 +164,7 @@ fn add_unit(value: &mut Yaml, path: &str, unit: Unit) {
 /// The differences between two entries of a section, such as `memory: 1GiB -> 2GiB`.
 pub(super) fn differences<T: Serialize>(section: &str, old: &T, new: &T) -> Vec<String> {
     let [old, new] = [old, new].map(|it| {
-        let value = serde_yaml::to_value(it).unwrap_or_default();
+        let value = yaml::to_value(it).unwrap_or_default();
         let mut all = BTreeMap::new();
         leaves(&json!(with_units(value, &format!("{section}/*/"))), "", &mut all);
         all

@@ -11,6 +11,7 @@ use trilith_cluster::vms::api::ViewState;
 use trilith_cluster::vms::seed::digest::{SeedDigests, keyed};
 use trilith_golden::{check_file, repository};
 use trilith_types::vms::Power;
+use trilith_types::yaml;
 
 use super::*;
 use world::World;
@@ -320,7 +321,7 @@ fn random(rng: &mut Rng, size: &str) -> String {
         }
         file["vms"][format!("v{number}")] = vm;
     }
-    serde_yaml::to_string(&file).unwrap()
+    yaml::to_string(&file).unwrap()
 }
 
 fn random_vm(rng: &mut Rng, size: &str) -> Value {

@@ -1,6 +1,7 @@
 //! The orders of the certificate for `api.name`.
 
 use trilith_cluster::certificate::Failed;
+use trilith_types::yaml;
 
 use super::*;
 use crate::power::acme::{LIFETIME, with};
@@ -16,7 +17,7 @@ async fn ordered(index: usize) -> (NodeId, u64) {
 #[test]
 fn a_new_primary_renews_the_certificate_and_keeps_the_pauses() {
     let mut config = cluster::config(4);
-    config.settings.api = Some(serde_yaml::from_str(API).unwrap());
+    config.settings.api = Some(yaml::from_str(API).unwrap());
     with_config(config, 12, async || {
         let (_, issued) = ordered(0).await;
         // The primary dies during the renewal.

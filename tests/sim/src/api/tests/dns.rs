@@ -1,6 +1,7 @@
 //! The names of VMs in the site's DNS.
 
 use trilith_cluster::records::Key;
+use trilith_types::yaml;
 
 use super::*;
 use crate::power::dns::with;
@@ -37,7 +38,7 @@ fn leader() -> Option<NodeId> {
 #[test]
 fn a_new_leader_removes_the_name_of_a_vm_that_was_deleted_during_an_outage() {
     let mut config = cluster::config(4);
-    config.settings.dns = Some(serde_yaml::from_str(PUBLISH).unwrap());
+    config.settings.dns = Some(yaml::from_str(PUBLISH).unwrap());
     let main = async || {
         cluster::start().await.unwrap();
         is_reported("there is no network front").await;

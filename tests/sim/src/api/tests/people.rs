@@ -1,6 +1,7 @@
 //! Invitations and codes that reach all coordinators at once.
 
 use trilith_cluster::access::people::codes;
+use trilith_types::yaml;
 
 use super::*;
 
@@ -20,7 +21,7 @@ async fn race(path: &str, body: Value) -> Value {
 fn invitations_and_codes_count_once_in_the_cluster() {
     let mut config = cluster::config(4);
     // Only simulated clusters with this section have the key for the credentials.
-    config.settings.api = Some(serde_yaml::from_str("name: cloud.test").unwrap());
+    config.settings.api = Some(yaml::from_str("name: cloud.test").unwrap());
     with_config(config, 7, async || {
         let body = json!({"name": "alice", "role": "user"});
         let (status, user) = request(last(), "POST", "/v1/users", Some(body), None).await.unwrap();

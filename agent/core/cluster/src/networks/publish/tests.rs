@@ -1,3 +1,5 @@
+use trilith_types::yaml;
+
 use super::*;
 use crate::networks::sample::Sample;
 use crate::records::Key;
@@ -111,7 +113,7 @@ server: {address: 192.0.2.53, port: 53, key: a, algorithm: hmac-sha256, secret: 
 zones: [0.0.d.f.ip6.arpa, 10.in-addr.arpa, example.net, vms.example.net]
 networks: {front: vms.example.net, office: example.net, typo: example.net}
 inherit: []";
-    let publish: Publish = serde_yaml::from_str(text).unwrap();
+    let publish: Publish = yaml::from_str(text).unwrap();
     let Sample { records: networks, vms, .. } = Sample::full();
     let mut records = Snapshot { networks: networks.into(), ..Snapshot::default() };
     for vm in &vms {

@@ -5,6 +5,7 @@ use trilith_protocol::volumes::snapshots::Freeze;
 use trilith_types::names::BackupName;
 use trilith_types::status::{Details, NodeStatus, PeerStatus, State, SubjectStatus, Values};
 use trilith_types::vms::{Nic, Power, RunState, UPSTREAM};
+use trilith_types::yaml;
 
 use super::*;
 use crate::backups::jobs::{Job, Work};
@@ -149,7 +150,7 @@ fn a_difference_is_a_problem_after_the_wait() {
 #[test]
 fn a_certain_difference_is_a_problem_at_once() {
     fn hosting(more: &str) -> Option<trilith_types::status::hosting::Hosting> {
-        serde_yaml::from_str(&format!("{{cpus: 1, room: 0, qemu: 0, {more}}}")).ok()
+        yaml::from_str(&format!("{{cpus: 1, room: 0, qemu: 0, {more}}}")).ok()
     }
     let cases: [Case; 6] = [
         ("n1 has no KVM: switch", |it| it.report().hosting = hosting("without_kvm: locked")),
@@ -294,7 +295,7 @@ fn ceph_without_an_active_manager_is_not_well() {
     it.shows(0, WELL);
     let pools = &mut it.status(1).subjects.get_mut("pools").unwrap().details;
     pools.values.as_mut().unwrap().ceph.as_mut().unwrap().managers.of = 0;
-    let refused = serde_yaml::from_str("stop: {1: no manager is active}").unwrap();
+    let refused = yaml::from_str("stop: {1: no manager is active}").unwrap();
     it.answers.view.as_mut().unwrap().health.ceph = Some(refused);
     it.shows(WAIT, WELL);
     let resilience = overview(&it.answers).resilience;

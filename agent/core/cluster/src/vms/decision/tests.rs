@@ -2,6 +2,7 @@
 
 use trilith_protocol::drain::Progress;
 use trilith_types::vms::{Disk, Ended, Firmware, RunState, Seen, Spec};
+use trilith_types::yaml;
 
 use super::history::FAILURES_EXPIRE_SECONDS;
 use super::steps::DISKS_OPEN;
@@ -118,7 +119,7 @@ fn a_new_vm_gets_its_volumes_and_then_a_start() {
 fn a_node_without_kvm_starts_no_vm_and_keeps_those_that_run() {
     let without_kvm = |state| {
         let (id, mut node) = node(1, "boot1", state);
-        let hosting = serde_yaml::from_str("{cpus: 1, room: 0, qemu: 0, without_kvm: none}");
+        let hosting = yaml::from_str("{cpus: 1, room: 0, qemu: 0, without_kvm: none}");
         node.report.as_mut().unwrap().hosting = Some(hosting.unwrap());
         [(id, node)]
     };
@@ -329,7 +330,7 @@ fn a_snapshot_is_taken_while_the_vm_runs_and_its_node_answers() {
     assert_eq!(next(&view(&taken, [(first, there.clone())])), step);
     let misses = |number| {
         let (id, mut node) = node(number, "b", None);
-        node.report.as_mut().unwrap().keeper = serde_yaml::from_str("late: [1]").unwrap();
+        node.report.as_mut().unwrap().keeper = yaml::from_str("late: [1]").unwrap();
         (id, node)
     };
     let without_storage = view(&taken, [(first, there.clone()), misses(2), misses(3)]);

@@ -1,5 +1,6 @@
 use proptest::prelude::*;
 use trilith_types::vms::Power;
+use trilith_types::yaml;
 
 use super::*;
 use crate::networks::sample::{Sample, name};
@@ -176,7 +177,7 @@ fn a_node_gets_no_more_cards_than_its_trunk_has_virtual_functions() {
     cluster.networks = Sample::full().records.networks;
     cluster.hostings[0].functions.insert(name("lan"), 2);
     cluster.hostings[1].functions.insert(name("lan"), 1);
-    let nics = serde_yaml::from_str("[{network: office, sriov: macvtap}]").unwrap();
+    let nics = yaml::from_str("[{network: office, sriov: macvtap}]").unwrap();
     let (wanted, nodes) = (Spec { nics, ..spec(1, false) }, cluster.nodes());
     assert_eq!(place(&wanted, 3, &nodes, &BTreeMap::new()), Ok(vec![id(1), id(1), id(2)]));
     let mut vms = existing(&[1]);

@@ -1,3 +1,5 @@
+use trilith_types::yaml;
+
 use super::*;
 use crate::cluster_file::load;
 
@@ -67,9 +69,9 @@ fn comments_quotes_and_the_order_of_keys_are_no_change() {
 }
 
 /// The paths of all values in maps.
-fn leaves(path: &str, value: &serde_yaml::Value) -> Vec<String> {
+fn leaves(path: &str, value: &yaml::Value) -> Vec<String> {
     let Some(map) = value.as_mapping() else { return vec![path[1..].to_owned()] };
-    let below = |(key, value): (&serde_yaml::Value, _)| {
+    let below = |(key, value): (&yaml::Value, _)| {
         leaves(&format!("{path}.{}", key.as_str().unwrap()), value)
     };
     map.iter().flat_map(below).collect()
@@ -77,8 +79,7 @@ fn leaves(path: &str, value: &serde_yaml::Value) -> Vec<String> {
 
 #[test]
 fn every_key_of_the_schema_is_compared() {
-    let [all, lab] =
-        [EVERY_KEY, LAB].map(|it| serde_yaml::from_str::<serde_yaml::Value>(it).unwrap());
+    let [all, lab] = [EVERY_KEY, LAB].map(|it| yaml::from_str::<yaml::Value>(it).unwrap());
     let (shown, shared) = (lines(LAB, EVERY_KEY), leaves("", &lab));
     let mut wanted = leaves("", &all);
     for node in all["nodes"].as_sequence().unwrap() {

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use jsonschema::Validator;
 use proptest::prelude::*;
 use proptest::sample::select;
+use trilith_types::yaml;
 
 use crate::cluster_file::{check, schema};
 
@@ -65,7 +66,7 @@ thread_local! {
 
 /// The errors that an editor shows for a cluster file.
 fn errors(text: &str) -> Vec<String> {
-    let mut file: serde_yaml::Value = serde_yaml::from_str(text).unwrap();
+    let mut file: yaml::Value = yaml::from_str(text).unwrap();
     file.apply_merge().unwrap();
     let file = serde_json::to_value(file).unwrap();
     VALIDATOR.with(|validator| validator.iter_errors(&file).map(|it| it.to_string()).collect())

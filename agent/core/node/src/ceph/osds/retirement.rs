@@ -128,6 +128,8 @@ impl Observed {
 mod tests {
     use std::assert_matches;
 
+    use trilith_types::yaml;
+
     use super::*;
 
     /// A node with OSD 1 on the disk A, whose metadata is on the disk M, and with OSD 7 on an unknown disk.
@@ -136,7 +138,7 @@ mod tests {
             disks: {sda: {ids: [A], size: 9}, sdb: {ids: [M], size: 9}}
             records: {A: {disk: {id: A}, osds: [1], uuids: [a], db: [{id: M}]}}";
         let osds = [(1, "a".to_owned()), (7, "x".to_owned())].into();
-        (serde_yaml::from_str(observed).unwrap(), InCeph { osds, objection: None })
+        (yaml::from_str(observed).unwrap(), InCeph { osds, objection: None })
     }
 
     fn begun(stage: Stage) -> Observed {

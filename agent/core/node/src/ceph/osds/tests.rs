@@ -1,5 +1,7 @@
 //! Golden plans.
 
+use trilith_types::yaml;
+
 use super::*;
 
 #[test]
@@ -11,7 +13,7 @@ fn golden_plans() {
 #[test]
 fn golden_commands() {
     trilith_golden::check_cases("disk_commands", 3, "steps.txt", |case| {
-        let observed = serde_yaml::from_str(case.section("observed.yaml")).unwrap();
+        let observed = yaml::from_str(case.section("observed.yaml")).unwrap();
         let answer = |line: &str| {
             let (disk, verb) = serde_json::from_str(line).unwrap();
             let ceph = retirement::InCeph { osds: [(9, "x".into())].into(), objection: None };
@@ -30,11 +32,11 @@ fn golden_commands() {
 fn overwrite_works_once_for_data_and_for_metadata() {
     let rule = "{disk: {model: BIG}, count: 1, overwrite: [SA, SB], db: [{model: FAST}, 1]}";
     let desired: Desired =
-        serde_yaml::from_str(&format!("{{cluster: F, node: 1, rules: [{rule}]}}")).unwrap();
+        yaml::from_str(&format!("{{cluster: F, node: 1, rules: [{rule}]}}")).unwrap();
     let disks = "disks:
       sda: {ids: [ata-A], serial: SA, model: BIG, size: 4000}
       sdb: {ids: [ata-B], serial: SB, model: FAST, size: 4000}";
-    let mut observed: Observed = serde_yaml::from_str(disks).unwrap();
+    let mut observed: Observed = yaml::from_str(disks).unwrap();
     // Returns whether each of the two disks may be overwritten.
     let pass = |desired: &Desired, observed: &mut Observed| {
         for step in Osds::plan(desired, observed).steps {
@@ -49,7 +51,7 @@ fn overwrite_works_once_for_data_and_for_metadata() {
     };
     assert_eq!(pass(&desired, &mut observed), (true, true));
     let record = "{disk: {id: ata-A}, osds: [3], uuids: [U], db: [{id: ata-B}]}";
-    observed.records.insert("ata-A".into(), serde_yaml::from_str(record).unwrap());
+    observed.records.insert("ata-A".into(), yaml::from_str(record).unwrap());
     assert_eq!(pass(&desired, &mut observed), (false, false));
 
     // The OSD is gone, and the disks return with other data.

@@ -1,5 +1,7 @@
 //! Golden plans.
 
+use trilith_types::yaml;
+
 use super::target::Rule;
 use super::*;
 
@@ -29,8 +31,8 @@ fn more_copies_wait_until_they_fit() {
         let pool = "{size: 2, min_size: 1, rule: by-host, applications: [rbd], bulk: true}";
         let pools = format!("{{machines: {pool}, .mgr: {pool}}}");
         let observed = format!("cluster: {{space: {{of: {used}, all: 100}}, pools: {pools}}}");
-        let desired: Desired = serde_yaml::from_str(&desired).unwrap();
-        let observed: Observed = serde_yaml::from_str(&observed).unwrap();
+        let desired: Desired = yaml::from_str(&desired).unwrap();
+        let observed: Observed = yaml::from_str(&observed).unwrap();
         Pools::plan(&desired, &observed)
     };
     let held = plan(4, 43);

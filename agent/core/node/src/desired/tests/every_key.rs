@@ -13,6 +13,7 @@ use trilith_config::secrets::needs::Needs;
 use trilith_config::secrets::sample::AUTHORITY;
 use trilith_lifecycle::slots::Release;
 use trilith_lifecycle::{install, var_disk};
+use trilith_types::yaml;
 
 use super::texts;
 use crate::ceph::{self, osds, pools};
@@ -257,7 +258,7 @@ fn every_key_has_an_effect() {
     let pair = include_str!("../../../../../../tests/clusters/warnings/witness.yaml").to_owned();
     let samples = texts().into_iter().map(|(_, text)| text).chain([coded, mirrored, pair]);
     for text in [EVERY_KEY, DEFAULTS].map(str::to_owned).into_iter().chain(samples) {
-        find_effects(&schema, &serde_yaml::from_str(&text).unwrap(), &mut missing);
+        find_effects(&schema, &yaml::from_str(&text).unwrap(), &mut missing);
     }
     assert!(
         missing.is_empty(),

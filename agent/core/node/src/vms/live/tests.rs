@@ -4,6 +4,7 @@ use serde_json::json;
 use trilith_types::subject::Subject as _;
 use trilith_types::vms::features::Features;
 use trilith_types::vms::{Disk, Nic, UPSTREAM};
+use trilith_types::yaml;
 
 use super::super::definition::definition;
 use super::*;
@@ -308,9 +309,9 @@ fn each_qemu_process_gets_its_virtual_function_once_and_can_still_move() {
 fn differences(from: &str, to: &str) -> Vec<Edit> {
     let order = |spec: &str| -> Order {
         let text = format!("{{name: a, start: 1, power: on, spec: {{memory: 1048576, {spec}}}}}");
-        serde_yaml::from_str(&text).unwrap()
+        yaml::from_str(&text).unwrap()
     };
-    let desired: Desired = serde_yaml::from_str("{upstream: {link: br0, bridge: true}}").unwrap();
+    let desired: Desired = yaml::from_str("{upstream: {link: br0, bridge: true}}").unwrap();
     let processor = Processor {
         kvm: true,
         hidden: &Features::default(),

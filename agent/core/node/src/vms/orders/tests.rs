@@ -2,14 +2,16 @@
 
 use std::fmt::Write as _;
 
+use trilith_types::yaml;
+
 use super::*;
 
 /// `plans/vm_orders`: the steps, then the states behind a `=`.
 #[test]
 fn golden_plans() {
     trilith_golden::check_cases("vm_orders", 15, "steps.txt", |case| {
-        let desired: Desired = serde_yaml::from_str(case.section("desired.yaml")).unwrap();
-        let observed: Observed = match serde_yaml::from_str(case.section("observed.yaml")) {
+        let desired: Desired = yaml::from_str(case.section("desired.yaml")).unwrap();
+        let observed: Observed = match yaml::from_str(case.section("observed.yaml")) {
             Ok(observed) => observed,
             Err(error) => return format!("{error}\n"),
         };
@@ -30,7 +32,7 @@ fn golden_plans() {
 const VM: &str = "00000000-0000-4000-8000-000000000001";
 
 fn observed(text: &str) -> Observed {
-    serde_yaml::from_str(&text.replace("VM", VM)).unwrap()
+    yaml::from_str(&text.replace("VM", VM)).unwrap()
 }
 
 #[test]

@@ -1,5 +1,6 @@
 use trilith_config::cluster_file::load;
 use trilith_lifecycle::disks::rule::DiskRule as _;
+use trilith_types::yaml;
 
 use super::super::disks::Disks;
 use super::*;
@@ -26,7 +27,7 @@ disks:
 ";
 
 fn server() -> Server {
-    serde_yaml::from_str(&SERVER.replace("MEDIUM", trilith_lifecycle::boot::CONFIG_LABEL)).unwrap()
+    yaml::from_str(&SERVER.replace("MEDIUM", trilith_lifecycle::boot::CONFIG_LABEL)).unwrap()
 }
 
 fn node() -> Node {

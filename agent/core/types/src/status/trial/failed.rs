@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::names::RootHash;
 use crate::utc;
 use crate::version::Version;
+use crate::yaml;
 
 /// The reason of a release that never got far enough in any boot to report one.
 pub const NO_REASON: &str = "its tries are used up, and no boot reported a reason";
@@ -29,16 +30,16 @@ impl TrialFailure {
     ///
     /// # Errors
     /// None in practice: every value can be written.
-    pub fn text(&self) -> Result<String, serde_yaml::Error> {
-        serde_yaml::to_string(self)
+    pub fn text(&self) -> Result<String, yaml::Error> {
+        yaml::to_string(self)
     }
 
     /// Reads the value from that text.
     ///
     /// # Errors
     /// The text has another form.
-    pub fn parse(text: &str) -> Result<Self, serde_yaml::Error> {
-        serde_yaml::from_str(text)
+    pub fn parse(text: &str) -> Result<Self, yaml::Error> {
+        yaml::from_str(text)
     }
 
     /// The reasons as a sentence.
@@ -75,16 +76,16 @@ impl FailedList {
     ///
     /// # Errors
     /// The text has another form.
-    pub fn parse(text: &str) -> Result<Self, serde_yaml::Error> {
-        if text.trim().is_empty() { Ok(Self::default()) } else { serde_yaml::from_str(text) }
+    pub fn parse(text: &str) -> Result<Self, yaml::Error> {
+        if text.trim().is_empty() { Ok(Self::default()) } else { yaml::from_str(text) }
     }
 
     /// Writes the list as that text.
     ///
     /// # Errors
     /// None in practice: every list can be written.
-    pub fn text(&self) -> Result<String, serde_yaml::Error> {
-        serde_yaml::to_string(self)
+    pub fn text(&self) -> Result<String, yaml::Error> {
+        yaml::to_string(self)
     }
 
     /// The entry of a release. Releases with the same version and different root hashes are different. If one of the

@@ -52,6 +52,7 @@ impl Default for Spent {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::yaml;
 
     fn at(seconds: u64) -> Duration {
         Duration::from_secs(seconds)
@@ -78,8 +79,8 @@ mod tests {
     fn used_time_survives_a_restart_of_the_program() {
         let mut spent = Spent::new();
         spent.hear(at(10), &Verdict::Inconclusive { reason: "nobody".into() });
-        let text = serde_yaml::to_string(&spent).unwrap();
-        let again: Spent = serde_yaml::from_str(&text).unwrap();
+        let text = yaml::to_string(&spent).unwrap();
+        let again: Spent = yaml::from_str(&text).unwrap();
         assert_eq!(again, spent);
         assert_eq!(again.used(at(500)), at(10));
         // The clock never goes backwards; if it did, the used time would not shrink.

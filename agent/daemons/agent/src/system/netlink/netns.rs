@@ -13,6 +13,7 @@ use trilith_node::network::{Desired, Network as Subject, Observed, Step};
 use trilith_tests::command::sh;
 use trilith_tests::network::{Neighbour, Network};
 use trilith_types::subject::{Plan, Subject as _};
+use trilith_types::yaml;
 
 use super::arp::ArpError;
 use super::{Netlink, NetlinkError};
@@ -101,7 +102,7 @@ impl Lab {
 }
 
 fn desired(text: &str) -> Desired {
-    serde_yaml::from_str(text).unwrap()
+    yaml::from_str(text).unwrap()
 }
 
 /// A NIC in a bridge with addresses of both families, default routes and parameters.

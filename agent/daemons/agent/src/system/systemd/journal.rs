@@ -125,6 +125,8 @@ fn earliest(entries: &str) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
+    use trilith_types::yaml;
+
     use super::*;
 
     #[test]
@@ -139,7 +141,7 @@ mod tests {
         let flaps = |entries| {
             let unit =
                 "{load: loaded, active: active, job: false, result: '', runs_for: 90, restarts: 5}";
-            let mut unit = Unit { apart: u64::MAX, ..serde_yaml::from_str(unit).unwrap() };
+            let mut unit = Unit { apart: u64::MAX, ..yaml::from_str(unit).unwrap() };
             note_restarts(&mut unit, entries);
             unit.is_troubled()
         };

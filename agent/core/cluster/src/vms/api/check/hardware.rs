@@ -184,10 +184,12 @@ pub(super) fn differences(old: &Spec, new: &Spec) -> Vec<(bool, &'static str)> {
 
 #[cfg(test)]
 mod tests {
+    use trilith_types::yaml;
+
     use super::*;
 
     fn places(fields: &str, architecture: Architecture) -> Vec<String> {
-        let spec: Spec = serde_yaml::from_str(&format!("{{memory: 1, {fields}}}")).unwrap();
+        let spec: Spec = yaml::from_str(&format!("{{memory: 1, {fields}}}")).unwrap();
         faults(&spec, architecture).into_iter().map(|it| it.pointer.replace("/spec/", "")).collect()
     }
 

@@ -8,6 +8,7 @@ use trilith_protocol::volumes::Command;
 use trilith_types::names::size;
 use trilith_types::status::hosting;
 use trilith_types::vms::{Power, Spec};
+use trilith_types::yaml;
 
 use super::{TASK, World, vm};
 use crate::backups::{Header, SavedVm};
@@ -19,7 +20,7 @@ use crate::vms::snapshots::{Action, begun};
 use crate::vms::{Start, Vm, Volumes, decision, storage};
 
 fn spec(fields: &str) -> Spec {
-    serde_yaml::from_str(&format!("{{memory: 1073741824, {fields}}}")).unwrap()
+    yaml::from_str(&format!("{{memory: 1073741824, {fields}}}")).unwrap()
 }
 
 fn off(fields: &str) -> Vm {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use trilith_protocol::drain::Move;
 use trilith_types::status::hosting::Hosting;
 use trilith_types::vms::Seen;
+use trilith_types::yaml;
 
 use super::*;
 use crate::records::Table;
@@ -124,8 +125,7 @@ impl Site {
     }
 
     fn may_move(&self) -> bool {
-        let it: Move =
-            serde_yaml::from_str(&format!("{{machine: {ID}, name: a, to: n2}}")).unwrap();
+        let it: Move = yaml::from_str(&format!("{{machine: {ID}, name: a, to: n2}}")).unwrap();
         Permits::of(&self.0.vms, id(1), &[(id(2), it.to.clone())].into()).allow(&it)
     }
 }

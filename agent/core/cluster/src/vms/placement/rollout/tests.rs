@@ -4,6 +4,7 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use trilith_types::names::NodeName;
 use trilith_types::vms::Power;
+use trilith_types::yaml;
 
 use super::super::tests::{Cluster, GIB, spec};
 use super::super::{balance, moves, place, recovery, takes};
@@ -76,10 +77,10 @@ impl Site {
 
     /// The plan of a rollout for node 1. Asserts that no plan depends on the others that are computed with it.
     fn rollout(&self) -> Vms {
-        let mut view: View = serde_yaml::from_str("nodes: {}").unwrap();
+        let mut view: View = yaml::from_str("nodes: {}").unwrap();
         for (hosting, node) in self.cluster.hostings.iter().zip(1_u16..) {
             let text = format!("{{name: n{node}, word: {{running: '1', proven: true, boot: b}}}}");
-            let mut member: Member = serde_yaml::from_str(&text).unwrap();
+            let mut member: Member = yaml::from_str(&text).unwrap();
             member.report.as_mut().unwrap().parts.hosting = Some(hosting.clone());
             view.nodes.insert(id(node), member);
         }

@@ -4,8 +4,8 @@
 use std::net::IpAddr;
 
 use ipnet::IpNet;
-use serde_yaml::Value;
 use trilith_types::names::MacAddr;
+use trilith_types::yaml::{self, Value};
 
 use super::source::{SECTIONS, Source, masked};
 
@@ -200,7 +200,7 @@ impl Source {
         let link = entry.get("link").filter(|it| !it.is_null() && !is_free);
         let mut used = self.list(entry, "interfaces")?.iter().chain(link);
         let Some(unknown) = used.find(|it| !self.is_defined(it)) else { return Ok(()) };
-        let text = serde_yaml::to_string(unknown).unwrap_or_default();
+        let text = yaml::to_string(unknown).unwrap_or_default();
         let text = text.trim();
         let reason =
             format!("no device `{text}` is defined: add it, for example under `ethernets`");
@@ -220,7 +220,7 @@ impl Source {
         if !value.is_null() && !value.is_mapping() {
             return Err(self.fault(key, &format!("`{key}` needs lines of the form `key: value`")));
         }
-        let name = |key: &Value| serde_yaml::to_string(key).unwrap_or_default().trim().to_owned();
+        let name = |key: &Value| yaml::to_string(key).unwrap_or_default().trim().to_owned();
         Ok(value
             .as_mapping()
             .into_iter()

@@ -5,8 +5,8 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 use saphyr_parser::{Event, Parser, ScalarStyle, Span};
-use serde_yaml::Value;
 use trilith_types::names::MacAddr;
+use trilith_types::yaml::{self, Value};
 
 /// The keys of version 2 that have devices.
 pub(super) const SECTIONS: [&str; 4] = ["ethernets", "bonds", "bridges", "vlans"];
@@ -81,8 +81,8 @@ pub(super) fn masked(text: &str) -> Option<IpNet> {
 }
 
 fn settings(text: &str) -> Result<Value, String> {
-    let not_yaml = |error: serde_yaml::Error| format!("this is not valid YAML: {error}");
-    let mut all: Value = serde_yaml::from_str(text).map_err(not_yaml)?;
+    let not_yaml = |error: yaml::Error| format!("this is not valid YAML: {error}");
+    let mut all: Value = yaml::from_str(text).map_err(not_yaml)?;
     all.apply_merge().map_err(not_yaml)?;
     Ok(all.get("network").cloned().unwrap_or(all))
 }

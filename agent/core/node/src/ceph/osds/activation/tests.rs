@@ -2,6 +2,7 @@
 
 use proptest::collection::{btree_set, vec};
 use proptest::prelude::*;
+use trilith_types::yaml;
 
 use super::*;
 
@@ -10,10 +11,10 @@ use super::*;
 #[test]
 fn golden_decisions() {
     trilith_golden::check_cases("activation", 24, "decision.txt", |case| {
-        let request = serde_yaml::from_str(case.section("request.yaml")).unwrap();
+        let request = yaml::from_str(case.section("request.yaml")).unwrap();
         let facts = Facts {
             label: case.optional("label.json").and_then(|text| Label::parse(text).unwrap()),
-            content: case.optional("content.yaml").map(|text| serde_yaml::from_str(text).unwrap()),
+            content: case.optional("content.yaml").map(|text| yaml::from_str(text).unwrap()),
             map: case
                 .optional("map.json")
                 .map(|text| Known::all(serde_json::from_str(text).unwrap()).unwrap()),

@@ -3,6 +3,7 @@
 use trilith_protocol::drain::{Next, Progress, Request, Seen as Found, next as choose};
 use trilith_types::names::NodeName;
 use trilith_types::status::hosting::{self, Hosting};
+use trilith_types::yaml;
 
 use super::*;
 use crate::vms::placement;
@@ -28,7 +29,7 @@ impl World {
 
     /// Whether the controller of a node passes a move on, by the records that it has read last.
     pub(super) fn may_move(&self, vm: &VmId, from: NodeId, to: NodeId) -> bool {
-        let it = serde_yaml::from_str(&format!("{{machine: {vm}, name: a, to: n{to}}}")).unwrap();
+        let it = yaml::from_str(&format!("{{machine: {vm}, name: a, to: n{to}}}")).unwrap();
         self.nodes[&from].permits.as_ref().is_some_and(|permits| permits.allow(&it))
     }
 
