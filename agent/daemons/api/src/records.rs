@@ -3,7 +3,6 @@
 //! One task has the session. It carries out a transaction and then updates the copy, so that a client that reads after
 //! its own change sees it.
 
-use std::convert::Infallible;
 use std::iter;
 use std::ops::Deref;
 use std::path::PathBuf;
@@ -163,7 +162,7 @@ impl Handle {
 
 impl Follower {
     /// Follows the records until the program ends.
-    pub(crate) async fn run(mut self) -> Infallible {
+    pub(crate) async fn run(mut self) -> ! {
         let Some(options) = self.options.take() else { std::future::pending::<!>().await };
         let Some(demand) = self.demand.take() else { self.follow(&options).await };
         loop {
@@ -177,7 +176,7 @@ impl Follower {
     }
 
     /// Follows the records in one session after the other.
-    async fn follow(&mut self, options: &Options) -> Infallible {
+    async fn follow(&mut self, options: &Options) -> ! {
         loop {
             let Err(error) = self.session(options).await;
             warn!("{error}");
@@ -189,7 +188,7 @@ impl Follower {
 
     /// Follows the records as long as ZooKeeper answers. The session itself would last for most of a minute without an answer,
     /// and the copy would meanwhile show VMs on a node that they have left.
-    async fn session(&mut self, options: &Options) -> Result<Infallible, Ended> {
+    async fn session(&mut self, options: &Options) -> Result<!, Ended> {
         let mut session = Session::open(options.clone()).await?;
         info!("connected to ZooKeeper");
         self.publish(&session.cache);

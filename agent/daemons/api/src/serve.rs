@@ -1,6 +1,5 @@
 //! Starts the listeners and the work in the background.
 
-use std::convert::Infallible;
 use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -31,13 +30,13 @@ pub fn settings() -> Result<Settings, String> {
 
 /// Starts the API without its listeners. Returns the routes, which need a [`crate::Client`] among the extensions of each
 /// request, and the future that follows the records.
-pub fn start(settings: Settings) -> (Router, impl Future<Output = Infallible>) {
+pub fn start(settings: Settings) -> (Router, impl Future<Output = !>) {
     let (api, follower) = start_work(settings);
     (routes::all(api), follower)
 }
 
 /// Starts the work in the background. It has no records unless the future is polled.
-fn start_work(settings: Settings) -> (Shared, impl Future<Output = Infallible>) {
+fn start_work(settings: Settings) -> (Shared, impl Future<Output = !>) {
     let (handle, follower) = records::new(&settings);
     let api = Api::new(settings, release(), handle);
     spawn(routes::events::follow(Arc::clone(&api)));
@@ -55,7 +54,7 @@ fn start_work(settings: Settings) -> (Shared, impl Future<Output = Infallible>) 
 ///
 /// # Errors
 /// The certificates cannot be used.
-pub async fn run(settings: Settings) -> Result<Infallible, TlsError> {
+pub async fn run(settings: Settings) -> Result<!, TlsError> {
     let name = settings.name().map(|it| it.as_str().to_owned());
     let tls = Tls::new(tls::server(Path::new(SECRETS))?, name);
     tls.serve_stored(&settings);

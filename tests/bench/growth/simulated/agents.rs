@@ -1,7 +1,6 @@
 //! Answers `trilith apply` for simulated nodes, each at its address and with its certificate. They have the status of node 4, and do
 //! not read a new bundle. Like a real node, each refuses to keep one after the time of its trial.
 
-use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -74,7 +73,7 @@ fn routes(configuration: Bytes, status: Bytes) -> Router {
         .route("/v1/status", get(status))
 }
 
-async fn serve(listener: TcpListener, tls: TlsAcceptor, routes: Router) -> Result<Infallible> {
+async fn serve(listener: TcpListener, tls: TlsAcceptor, routes: Router) -> Result<!> {
     loop {
         let (stream, _) = listener.accept().await?;
         let (stream, service) = (tls.accept(stream), TowerToHyperService::new(routes.clone()));

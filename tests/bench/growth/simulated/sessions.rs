@@ -1,7 +1,6 @@
 //! The sessions of simulated nodes in ZooKeeper. Like a real hypervisor without clients of its API, each has two. They choose,
 //! watch and read their entries with the code of the controller, and use the credentials of node 1.
 
-use std::convert::Infallible;
 use std::fs;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -134,7 +133,7 @@ impl Sessions {
         }
     }
 
-    async fn join(&self, (id, boot): (u16, &str), part: Part) -> Result<Infallible> {
+    async fn join(&self, (id, boot): (u16, &str), part: Part) -> Result<!> {
         let store = Store::connect(&self.options).await?;
         let ended = match part {
             Part::Rollout => self.follow_rollout(&store, id, boot).await,
@@ -145,7 +144,7 @@ impl Sessions {
     }
 
     /// Like the controller, it accepts the mark of an earlier session, and replaces it when that has expired.
-    async fn follow_rollout(&self, store: &Store, id: u16, boot: &str) -> Result<Infallible> {
+    async fn follow_rollout(&self, store: &Store, id: u16, boot: &str) -> Result<!> {
         let (report, mark) = (format!("{ROLLOUT}/nodes/{id}"), format!("{ROLLOUT}/alive/{id}"));
         let paths = rollout::part::paths(id.try_into()?);
         let mut cache =
@@ -169,7 +168,7 @@ impl Sessions {
         }
     }
 
-    async fn follow_vms(&self, store: &Store, id: u16, boot: &str) -> Result<Infallible> {
+    async fn follow_vms(&self, store: &Store, id: u16, boot: &str) -> Result<!> {
         let coordinators = (1..=3_u16).map(NodeId::try_from).collect::<Result<_, _>>()?;
         let seen =
             (0..RUNNING).map(|n| VmId::try_from(uuid(id, n))).collect::<Result<Vec<_>, _>>()?;

@@ -1,6 +1,5 @@
 //! The lanes of this node, which copy the items of jobs ([`trilith_cluster::backups::copies`]).
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -100,7 +99,7 @@ async fn step(mut run: Run, lane: Lane, transfers: &Semaphore) -> Result<bool, W
     run.update(|job| job.release(series, &outcome)).await.map(|()| !has_failed)
 }
 
-async fn beat(run: &Run, series: &str) -> Infallible {
+async fn beat(run: &Run, series: &str) -> ! {
     loop {
         sleep(BEAT).await;
         // The leader waits for several beats.

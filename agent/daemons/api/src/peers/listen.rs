@@ -29,7 +29,7 @@ pub(super) async fn listen(api: &Shared, ip: IpAddr) {
     sleep(AGAIN).await;
 }
 
-async fn accept(api: &Shared, ip: IpAddr) -> std::io::Result<std::convert::Infallible> {
+async fn accept(api: &Shared, ip: IpAddr) -> std::io::Result<!> {
     let listener = bind(SocketAddr::new(ip, REPLICATION))?;
     let (mut checks, mut answers, mut handshakes) =
         (JoinSet::new(), JoinSet::new(), Handshakes::default());

@@ -1,7 +1,6 @@
 //! `/v1/events`: the changes of all objects, as server-sent events.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::time::Duration;
 
 use axum::Extension;
@@ -53,7 +52,7 @@ pub(crate) async fn stream(
     };
     let events = unfold((log, cursor), |(mut log, mut cursor)| async move {
         let event = next(&mut log, &mut cursor).await?;
-        Some((Ok::<_, Infallible>(event), (log, cursor)))
+        Some((Ok::<_, !>(event), (log, cursor)))
     });
     Ok(Sse::new(events.take_until(end)).keep_alive(KeepAlive::default()).into_response())
 }

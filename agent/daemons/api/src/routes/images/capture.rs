@@ -1,6 +1,5 @@
 //! Makes an image from a disk of a VM. The data is copied, so the image does not depend on the VM.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -77,7 +76,7 @@ pub(crate) async fn post(
     let first = Some(Capture { work, name, key, size, copied: 0 });
     let lines = unfold(first, |capture: Option<Capture>| async move {
         let (news, rest) = capture?.news().await;
-        Some((Ok::<_, Infallible>(format!("{}\n", json!(news))), rest))
+        Some((Ok::<_, !>(format!("{}\n", json!(news))), rest))
     });
     Ok(([(CONTENT_TYPE, "application/x-ndjson")], Body::from_stream(lines)).into_response())
 }
