@@ -15,31 +15,37 @@ use smoltcp::wire::{
 };
 use trilith_node::vm_networks::names::LOCAL;
 
-/// The address of all nodes on a link, and its Ethernet address.
-const ALL_NODES: (Ipv6Addr, [u8; 6]) =
-    (Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1), [0x33, 0x33, 0, 0, 0, 1]);
+/// The multicast address of all nodes on a link.
+const ALL_NODES: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
+/// The Ethernet address of [`ALL_NODES`].
+const ALL_NODES_MAC: [u8; 6] = [0x33, 0x33, 0, 0, 0, 1];
+const BROADCAST_MAC: [u8; 6] = [0xff; 6];
+const ETHERTYPE_ARP: [u8; 2] = [0x08, 0x06];
+const ETHERTYPE_IPV6: [u8; 2] = [0x86, 0xdd];
 
 /// Sends one announcement.
 pub(crate) fn announce(address: IpAddr, link: &LinkAddr) -> io::Result<()> {
-    let own = link.addr().ok_or(io::ErrorKind::Unsupported)?;
-    let (to, kind, packet) = match address {
-        IpAddr::V4(address) => ([0xff; 6], [0x08, 0x06], arp(address, EthernetAddress(own))),
+    let own_mac = link.addr().ok_or(io::ErrorKind::Unsupported)?;
+    let (destination, ethertype, packet) = match address {
+        IpAddr::V4(address) => {
+            (BROADCAST_MAC, ETHERTYPE_ARP, arp(address, EthernetAddress(own_mac)))
+        }
         IpAddr::V6(address) => {
-            (ALL_NODES.1, [0x86, 0xdd], advertisement(address, EthernetAddress(own)))
+            (ALL_NODES_MAC, ETHERTYPE_IPV6, advertisement(address, EthernetAddress(own_mac)))
         }
     };
     let flags = SockFlag::SOCK_NONBLOCK | SockFlag::SOCK_CLOEXEC;
     let socket = socket(AddressFamily::Packet, SockType::Raw, flags, None)?;
     // Without the mark, the frame would count as that of a VM.
     setsockopt(&socket, sockopt::Mark, &LOCAL)?;
-    let frame = [&to[..], &own, &kind, &packet].concat();
+    let frame = [&destination[..], &own_mac, &ethertype, &packet].concat();
     Ok(sendto(socket.as_raw_fd(), &frame, link, MsgFlags::empty()).map(drop)?)
 }
 
-fn arp(address: Ipv4Addr, own: EthernetAddress) -> Vec<u8> {
+fn arp(address: Ipv4Addr, own_mac: EthernetAddress) -> Vec<u8> {
     let request = ArpRepr::EthernetIpv4 {
         operation: ArpOperation::Request,
-        source_hardware_addr: own,
+        source_hardware_addr: own_mac,
         source_protocol_addr: address,
         target_hardware_addr: EthernetAddress([0; 6]),
         target_protocol_addr: address,
@@ -49,13 +55,14 @@ fn arp(address: Ipv4Addr, own: EthernetAddress) -> Vec<u8> {
     bytes
 }
 
-fn advertisement(address: Ipv6Addr, own: EthernetAddress) -> Vec<u8> {
-    let (flags, lladdr) = (NdiscNeighborFlags::OVERRIDE, Some(own.into()));
+fn advertisement(address: Ipv6Addr, own_mac: EthernetAddress) -> Vec<u8> {
+    let flags = NdiscNeighborFlags::OVERRIDE;
+    let lladdr = Some(own_mac.into());
     let message =
         Icmpv6Repr::Ndisc(NdiscRepr::NeighborAdvert { flags, target_addr: address, lladdr });
     let header = Ipv6Repr {
         src_addr: address,
-        dst_addr: ALL_NODES.0,
+        dst_addr: ALL_NODES,
         next_header: IpProtocol::Icmpv6,
         payload_len: message.buffer_len(),
         hop_limit: 255,
@@ -64,6 +71,6 @@ fn advertisement(address: Ipv6Addr, own: EthernetAddress) -> Vec<u8> {
     let mut packet = Ipv6Packet::new_unchecked(&mut bytes);
     header.emit(&mut packet);
     let mut payload = Icmpv6Packet::new_unchecked(packet.payload_mut());
-    message.emit(&address, &ALL_NODES.0, &mut payload, &ChecksumCapabilities::default());
+    message.emit(&address, &ALL_NODES, &mut payload, &ChecksumCapabilities::default());
     bytes
 }

@@ -33,8 +33,9 @@ pub struct Service {
     /// Steps the system clock from one base to another.
     step: fn(i64, i64),
     /// The uptime at the start.
-    begin: i64,
-    stored: Option<Saved>,
+    started_at: i64,
+    /// The last value that was due to be written to [`SAVED`].
+    last_saved: Option<Saved>,
 }
 
 impl Service {
@@ -42,13 +43,20 @@ impl Service {
     pub fn start(step: fn(i64, i64)) -> Result<Self> {
         let config = fs::read_to_string(chrony::CONFIG).context("cannot read chrony's settings")?;
         let clock = published().unwrap_or_else(|| {
-            let (saved, readings) = (wire::load(SAVED).ok(), local());
+            let saved = wire::load(SAVED).ok();
+            let readings = local_readings();
             let clock = Clock::boot(saved, &readings);
             step(readings.own, clock.base);
             clock
         });
         publish(&clock)?;
-        Ok(Self { sources: Sources::of(&config), clock, step, begin: uptime(), stored: None })
+        Ok(Self {
+            sources: Sources::of(&config),
+            clock,
+            step,
+            started_at: uptime(),
+            last_saved: None,
+        })
     }
 
     /// Takes the bases of the sources, and returns the pause before the next ones in seconds.
@@ -58,16 +66,17 @@ impl Service {
         servers: Vec<Option<i64>>,
     ) -> Result<u64> {
         let coordinates = self.sources.coordinates;
-        let readings = Readings { coordinates, coordinators, servers, ..local() };
+        let readings = Readings { coordinates, coordinators, servers, ..local_readings() };
         self.clock.update(&readings);
         publish(&self.clock)?;
         (self.step)(readings.own, self.clock.base);
-        if let Some(saved) = self.clock.saved(readings.uptime).filter(|it| it.replaces(self.stored))
+        if let Some(saved) =
+            self.clock.saved(readings.uptime).filter(|it| it.replaces(self.last_saved))
         {
             save(saved).unwrap_or_else(|error| eprintln!("cannot write {SAVED}: {error}"));
-            self.stored = Some(saved);
+            self.last_saved = Some(saved);
         }
-        Ok(self.clock.pause(readings.uptime - self.begin))
+        Ok(self.clock.pause(readings.uptime - self.started_at))
     }
 }
 
@@ -75,7 +84,7 @@ impl Service {
 pub fn run() -> Result<()> {
     let mut service = Service::start(step)?;
     sd_notify::notify(&[NotifyState::Ready])?;
-    let servers = follow(service.sources.servers.clone())?;
+    let servers = poll_servers(service.sources.servers.clone())?;
     loop {
         let hosts = service.sources.coordinators.iter();
         let coordinators = hosts.map(|host| base_of(host, ntp::clock)).collect();
@@ -89,19 +98,20 @@ fn publish(clock: &Clock) -> Result<()> {
 }
 
 /// The readings that need no network.
-fn local() -> Readings {
+fn local_readings() -> Readings {
     let pem = fs::read_to_string(Path::new(keeper::SECRETS).join("node.pem")).unwrap_or_default();
-    let (issued, uptime) = (Certificate::read(&pem).map_or(0, |it| it.not_before), uptime());
+    let issued = Certificate::read(&pem).map_or(0, |certificate| certificate.not_before);
+    let uptime = uptime();
     Readings { uptime, own: system() - uptime, issued, ..Readings::default() }
 }
 
 /// Asks the time servers in a thread, because the search for a name can take long.
-fn follow(servers: Vec<String>) -> io::Result<watch::Receiver<Vec<Option<i64>>>> {
+fn poll_servers(servers: Vec<String>) -> io::Result<watch::Receiver<Vec<Option<i64>>>> {
     let (sender, bases) = watch::channel(vec![None; servers.len()]);
     thread::Builder::new().spawn(move || {
-        let begin = uptime();
+        let started_at = uptime();
         while sender.send(servers.iter().map(|host| base_of(host, ntp::time)).collect()).is_ok() {
-            let seconds = poll(&sender.borrow(), uptime() - begin);
+            let seconds = poll(&sender.borrow(), uptime() - started_at);
             pause(seconds);
         }
     })?;
@@ -111,19 +121,24 @@ fn follow(servers: Vec<String>) -> io::Result<watch::Receiver<Vec<Option<i64>>>>
 /// Reads the time from the answer to a nonce.
 type Reader = fn(&[u8], u64) -> Option<i64>;
 
+/// The base of a host's clock, from the first of its addresses that answers.
 fn base_of(host: &str, read: Reader) -> Option<i64> {
-    (host, NTP).to_socket_addrs().ok()?.find_map(|it| ask(it, read)).map(|time| time - uptime())
+    let mut addresses = (host, NTP).to_socket_addrs().ok()?;
+    let time = addresses.find_map(|address| request_time(address, read))?;
+    Some(time - uptime())
 }
 
-fn ask(server: SocketAddr, read: Reader) -> Option<i64> {
+fn request_time(server: SocketAddr, read: Reader) -> Option<i64> {
     let socket = UdpSocket::bind(if server.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).ok()?;
     socket.set_read_timeout(Some(Duration::from_secs(1))).ok()?;
     socket.connect(server).ok()?;
-    let (nonce, mut answer, begin) = (RandomState::new().hash_one(server), [0; 48], uptime());
+    let nonce = RandomState::new().hash_one(server);
+    let mut answer = [0; 48];
+    let sent_at = uptime();
     socket.send(&ntp::request(nonce)).ok()?;
     let length = socket.recv(&mut answer).ok()?;
     // An answer is outdated if this process has stood still.
-    read(&answer[..length], nonce).filter(|_| uptime() - begin <= 2)
+    read(&answer[..length], nonce).filter(|_| uptime() - sent_at <= 2)
 }
 
 /// Steps the system clock from one base to another. A container shares the clock of its host, and leaves it alone.

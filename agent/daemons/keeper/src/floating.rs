@@ -19,7 +19,7 @@ use crate::log::log;
 use crate::system::System;
 
 /// The pauses before the announcements of an address, in milliseconds. Switches and neighbours may miss one.
-const PAUSES: [u64; 5] = [0, 50, 150, 800, 4000];
+const ANNOUNCEMENT_PAUSES_MS: [u64; 5] = [0, 50, 150, 800, 4000];
 
 /// The floating addresses with their interfaces.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -32,16 +32,19 @@ pub(crate) struct Wanted {
 /// Follows the changes until the program ends.
 pub(crate) async fn keep<S: System>(mut wanted: watch::Receiver<Wanted>) {
     let mut announcements;
-    let mut before = BTreeMap::<IpAddr, Link>::new();
+    let mut previous_links = BTreeMap::<IpAddr, Link>::new();
     while wanted.changed().await.is_ok() {
         let Wanted { held, links } = wanted.borrow_and_update().clone();
         announcements = JoinSet::new();
         // An address loses its interface when the subnet there changes.
-        before.retain(|address, old| links.get(address).is_none_or(|link| link.name != old.name));
-        let gone = std::mem::replace(&mut before, links.clone()).into_iter().map(|it| (it, false));
-        for ((address, link), held) in gone.chain(links.into_iter().map(|it| (it, held))) {
+        previous_links
+            .retain(|address, old| links.get(address).is_none_or(|link| link.name != old.name));
+        let outdated = std::mem::replace(&mut previous_links, links.clone());
+        let removals = outdated.into_iter().map(|(address, link)| (address, link, false));
+        let updates = links.into_iter().map(|(address, link)| (address, link, held));
+        for (address, link, held) in removals.chain(updates) {
             match S::set_address(address, &link, held).await {
-                Ok(()) if held => _ = announcements.spawn(repeat(address, link)),
+                Ok(()) if held => _ = announcements.spawn(announce_repeatedly(address, link)),
                 Ok(()) => {}
                 Err(error) => log(format!("cannot change {address} on {}: {error}", link.name)),
             }
@@ -49,9 +52,9 @@ pub(crate) async fn keep<S: System>(mut wanted: watch::Receiver<Wanted>) {
     }
 }
 
-async fn repeat(address: IpAddr, link: Link) {
+async fn announce_repeatedly(address: IpAddr, link: Link) {
     let Some(hardware) = link.hardware else { return };
-    for pause in PAUSES {
+    for pause in ANNOUNCEMENT_PAUSES_MS {
         sleep(Duration::from_millis(pause)).await;
         if let Err(error) = announce(address, &hardware) {
             log(format!("cannot announce {address} on {}: {error}", link.name));
@@ -63,30 +66,32 @@ async fn repeat(address: IpAddr, link: Link) {
 pub(crate) async fn set(address: IpAddr, link: &Link, held: bool) -> Result<()> {
     let (connection, handle, _) = rtnetlink::new_connection()?;
     let connection = spawn_local(connection);
-    let done = change(&handle, address, link.index.try_into()?, held).await;
+    let result = change(&handle, address, link.index.try_into()?, held).await;
     connection.abort();
-    match done {
-        Err(Error::NetlinkError(it)) if Errno::from_raw(-it.raw_code()) == Errno::EADDRNOTAVAIL => {
+    match result {
+        Err(Error::NetlinkError(error))
+            if Errno::from_raw(-error.raw_code()) == Errno::EADDRNOTAVAIL =>
+        {
             Ok(())
         }
-        done => Ok(done?),
+        result => Ok(result?),
     }
 }
 
 /// The address has no subnet, and one of IPv6 is deprecated: so the node never chooses it for connections of its own.
 async fn change(handle: &Handle, address: IpAddr, index: u32, held: bool) -> Result<(), Error> {
-    let length = if address.is_ipv6() { 128 } else { 32 };
-    let mut add = handle.address().add(index, address, length).replace();
+    let prefix_length = if address.is_ipv6() { 128 } else { 32 };
+    let mut add = handle.address().add(index, address, prefix_length).replace();
     let message = add.message_mut();
     message.attributes.retain(|it| !matches!(it, AddressAttribute::Broadcast(_)));
     if !held {
         return handle.address().del(message.clone()).execute().await;
     }
     if address.is_ipv6() {
-        let mut times = CacheInfo::default();
-        times.ifa_valid = u32::MAX;
+        let mut lifetimes = CacheInfo::default();
+        lifetimes.ifa_valid = u32::MAX;
         message.header.flags = AddressHeaderFlags::Nodad;
-        message.attributes.push(AddressAttribute::CacheInfo(times));
+        message.attributes.push(AddressAttribute::CacheInfo(lifetimes));
     }
     add.execute().await
 }

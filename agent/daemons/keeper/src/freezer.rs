@@ -19,7 +19,7 @@ const GROUPS: &str = "/sys/fs/cgroup";
 const FROZEN: &str = "/run/trilith-keeper/frozen";
 /// The request to restart the node, for `trilith-fenced.path`.
 pub const FENCED: &str = "/run/trilith-keeper/fenced";
-/// The time between two looks for further VMs.
+/// The time between two searches for further VMs.
 pub const AGAIN: Duration = Duration::from_secs(1);
 
 /// What should happen to the VMs.
@@ -86,7 +86,10 @@ fn work(orders: &Receiver<Order>) {
     loop {
         carry_out(&Real, &order, is_new);
         match orders.recv_timeout(AGAIN) {
-            Ok(next) => (order, is_new) = (next, true),
+            Ok(next) => {
+                order = next;
+                is_new = true;
+            }
             Err(RecvTimeoutError::Timeout) => is_new = false,
             Err(RecvTimeoutError::Disconnected) => return,
         }
@@ -95,12 +98,12 @@ fn work(orders: &Receiver<Order>) {
 
 /// Carries out an order for the VMs that exist now. `is_new`: for the first time.
 pub fn carry_out(kernel: &impl Groups, order: &Order, is_new: bool) {
-    if let Err(error) = attempt(kernel, order, is_new) {
+    if let Err(error) = try_carry_out(kernel, order, is_new) {
         log(format!("cannot stop or continue VMs: {error}"));
     }
 }
 
-fn attempt(kernel: &impl Groups, order: &Order, is_new: bool) -> io::Result<()> {
+fn try_carry_out(kernel: &impl Groups, order: &Order, is_new: bool) -> io::Result<()> {
     let frozen = trilith_host::fs::read_to_string(FROZEN).ok();
     let mut groups: BTreeSet<String> =
         frozen.iter().flat_map(|it| it.lines()).map(Into::into).collect();
@@ -108,9 +111,9 @@ fn attempt(kernel: &impl Groups, order: &Order, is_new: bool) -> io::Result<()> 
         Order::Idle => Ok(()),
         Order::Run(_) if frozen.is_none() => Ok(()),
         Order::Run(except) => {
-            let held = &kernel.find(except)? & &groups;
-            kernel.write(&(&groups - &held), "cgroup.freeze", "0")?;
-            if !held.is_empty() {
+            let still_frozen = &kernel.find(except)? & &groups;
+            kernel.write(&(&groups - &still_frozen), "cgroup.freeze", "0")?;
+            if !still_frozen.is_empty() {
                 if is_new {
                     log(
                         "VMs that have just arrived stand still until the controller confirms them",
@@ -163,34 +166,34 @@ impl Groups for Real {
     fn find(&self, vms: &BTreeSet<VmId>) -> io::Result<BTreeSet<String>> {
         let processes =
             fs::read_dir("/proc")?.flatten().filter_map(|it| it.file_name().to_str()?.parse().ok());
-        let group = |process: u32| {
+        let group_of_vm = |process: u32| {
             let read = |file| fs::read_to_string(format!("/proc/{process}/{file}")).ok();
             read("comm").filter(|name| name.starts_with("qemu-system"))?;
-            let id =
-                read("cmdline")?.split('\0').skip_while(|word| *word != "-uuid").nth(1)?.to_owned();
-            let id = VmId::try_from(id).ok().filter(|id| vms.contains(id))?;
+            let command_line = read("cmdline")?;
+            let uuid = command_line.split('\0').skip_while(|word| *word != "-uuid").nth(1)?;
+            let id = VmId::try_from(uuid.to_owned()).ok().filter(|id| vms.contains(id))?;
             let groups = read("cgroup")?;
-            let present = groups.lines().find_map(|line| line.strip_prefix("0::"))?;
-            let own = own_group(present, &id);
+            let current_group = groups.lines().find_map(|line| line.strip_prefix("0::"))?;
+            let own = own_group(current_group, &id);
             let folder = format!("{GROUPS}{own}");
-            if !present.starts_with(&own) {
+            if !current_group.starts_with(&own) {
                 let enter = || fs::write(format!("{folder}/cgroup.procs"), process.to_string());
                 let entered = fs::create_dir_all(&folder).and_then(|()| enter());
                 entered.inspect_err(|error| log(format!("cannot use {folder}: {error}"))).ok()?;
             }
             Some(folder)
         };
-        Ok(processes.filter_map(group).collect())
+        Ok(processes.filter_map(group_of_vm).collect())
     }
 }
 
 /// The control group that has only this VM, from the one that its QEMU is in. That is the scope which libvirt has made. In a
 /// container without controllers libvirt makes none, and the VM gets a new group.
-fn own_group(present: &str, vm: &VmId) -> String {
-    match present.strip_prefix("/machine.slice/").and_then(|rest| rest.split('/').next()) {
+fn own_group(current_group: &str, vm: &VmId) -> String {
+    match current_group.strip_prefix("/machine.slice/").and_then(|rest| rest.split('/').next()) {
         Some(scope) => format!("/machine.slice/{scope}"),
-        None if present.ends_with(vm.as_str()) => present.to_owned(),
-        None => format!("{present}/{vm}"),
+        None if current_group.ends_with(vm.as_str()) => current_group.to_owned(),
+        None => format!("{current_group}/{vm}"),
     }
 }
 

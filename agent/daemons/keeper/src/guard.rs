@@ -26,10 +26,10 @@ pub(crate) const GUARDED: &str = "/run/trilith-keeper/guarded.json";
 pub(crate) const PATIENCE: &str = "/run/trilith-keeper/patience.json";
 /// The watchdog that systemd uses.
 const WATCHDOG: &str = "/sys/class/watchdog/watchdog0";
-/// The time between two looks.
+/// The time between two checks.
 const PERIOD: Duration = Duration::from_secs(1);
 /// The microseconds without a sign of life after which systemd resets the node. The unit's limit is for a slow start.
-const SILENCE: u32 = 10_000_000;
+const WATCHDOG_TIMEOUT_USEC: u32 = 10_000_000;
 
 /// Guards as long as the node has PCI devices for VMs. Without a hardware watchdog, nobody could rely on it, and it ends.
 #[expect(clippy::disallowed_methods, reason = "the end of a lease is no event")]
@@ -50,12 +50,8 @@ pub fn run() -> Result<()> {
     while Path::new(SECRETS).join(GUARD).exists() {
         let vms: BTreeSet<VmId> = wire::load(GUARDED).unwrap_or_default();
         let patience = wire::load(PATIENCE).unwrap_or(Some(SHORTEST));
-        let must_end = guard.must_end(
-            !vms.is_empty(),
-            patience,
-            wire::load(RENEWED).unwrap_or_default(),
-            now(),
-        );
+        let renewed_at = wire::load(RENEWED).unwrap_or_default();
+        let must_end = guard.must_end(!vms.is_empty(), patience, renewed_at, now());
         if must_end && freezer::kill(&freezer::Real, &vms)? {
             log("most coordinators grant this node no lease: its VMs with PCI devices end");
         } else {
@@ -70,6 +66,6 @@ pub fn run() -> Result<()> {
 fn start() -> io::Result<()> {
     mlockall(MlockAllFlags::MCL_CURRENT | MlockAllFlags::MCL_FUTURE)?;
     log::start()?;
-    sd_notify::notify(&[NotifyState::WatchdogUsec(SILENCE), NotifyState::Watchdog])?;
+    sd_notify::notify(&[NotifyState::WatchdogUsec(WATCHDOG_TIMEOUT_USEC), NotifyState::Watchdog])?;
     fs::write(MARK, "")
 }

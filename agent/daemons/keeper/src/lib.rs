@@ -49,7 +49,8 @@ pub async fn run<S: System>() -> Result<()> {
     let mut stop = pin!(S::termination()?);
     let node = Rc::new(RefCell::new(Node::new::<S>(&settings)?));
     S::avoid_disks()?;
-    let (mut links, mut freezer) = (S::follow_links(&settings)?, Freezer::new(S::start_freezer()?));
+    let mut links = S::follow_links(&settings)?;
+    let mut freezer = Freezer::new(S::start_freezer()?);
     spawn_local(floating::keep::<S>(node.borrow().floating.subscribe()));
     peers::start::<S::Transport>(&settings, &node)?;
     local::start(&node)?;

@@ -14,7 +14,7 @@ use trilith_node::render::keeper::Settings;
 use crate::log::thread;
 use crate::node::publish;
 
-/// The time between two looks.
+/// The time between two readings of the interfaces.
 const PERIOD: Duration = Duration::from_secs(1);
 
 /// An interface.
@@ -43,30 +43,39 @@ pub struct Links {
 
 impl Links {
     pub(crate) fn read(settings: &Settings) -> io::Result<Self> {
-        let all: Vec<InterfaceAddress> = getifaddrs()?.collect();
-        let find = |own: IpAddr, floating: Option<IpAddr>| {
-            let name = &all.iter().find(|it| address(it) == Some(own))?.interface_name;
-            let mut same = all.iter().filter(|it| it.interface_name == *name);
-            let has_address = same.clone().any(|it| floating.is_some() && address(it) == floating);
-            let (hardware, flags) =
-                same.find_map(|it| Some((*it.address?.as_link_addr()?, it.flags)))?;
-            let works = flags.contains(InterfaceFlags::IFF_RUNNING);
-            let (index, hardware) = (hardware.ifindex(), Some(hardware));
-            Some(Link { name: name.clone(), index, hardware, works, has_address })
-        };
-        let floating = settings.floating.iter();
-        let floating = floating.filter_map(|(it, own)| Some((*it, find(*own, Some(*it))?)));
-        let upstream = settings.upstream.and_then(|own| find(own, None));
+        let entries: Vec<InterfaceAddress> = getifaddrs()?.collect();
+        let floating = settings.floating.iter().filter_map(|(floating, own)| {
+            let link = find_link(&entries, *own, Some(*floating))?;
+            Some((*floating, link))
+        });
+        let upstream = settings.upstream.and_then(|own| find_link(&entries, own, None));
         Ok(Self { floating: floating.collect(), upstream })
     }
 
     /// The indexes of the interfaces. One that is created again has another index.
-    pub(crate) fn identities(&self) -> Vec<usize> {
+    pub(crate) fn indexes(&self) -> Vec<usize> {
         self.floating.values().chain(&self.upstream).map(|link| link.index).collect()
     }
 }
 
-fn address(entry: &InterfaceAddress) -> Option<IpAddr> {
+/// The interface that has the node's address `own`. `floating`: the floating address that belongs on it.
+fn find_link(entries: &[InterfaceAddress], own: IpAddr, floating: Option<IpAddr>) -> Option<Link> {
+    let name = &entries.iter().find(|entry| ip_address(entry) == Some(own))?.interface_name;
+    let mut entries_of_link = entries.iter().filter(|entry| entry.interface_name == *name);
+    let has_address =
+        entries_of_link.clone().any(|entry| floating.is_some() && ip_address(entry) == floating);
+    let (hardware, flags) =
+        entries_of_link.find_map(|entry| Some((*entry.address?.as_link_addr()?, entry.flags)))?;
+    Some(Link {
+        name: name.clone(),
+        index: hardware.ifindex(),
+        hardware: Some(hardware),
+        works: flags.contains(InterfaceFlags::IFF_RUNNING),
+        has_address,
+    })
+}
+
+fn ip_address(entry: &InterfaceAddress) -> Option<IpAddr> {
     let address = entry.address?;
     let v4 = address.as_sockaddr_in().map(|it| it.ip().into());
     v4.or_else(|| Some(address.as_sockaddr_in6()?.ip().into()))
@@ -75,10 +84,11 @@ fn address(entry: &InterfaceAddress) -> Option<IpAddr> {
 /// Follows the interfaces in a thread of its own: the kernel lets it wait while other programs change interfaces.
 #[expect(
     clippy::disallowed_methods,
-    reason = "a look each second needs no recovery from lost netlink events"
+    reason = "polling each second needs no recovery from lost netlink events"
 )]
 pub(crate) fn follow(settings: &Settings) -> io::Result<watch::Receiver<Links>> {
-    let (settings, (sender, links)) = (settings.clone(), watch::channel(Links::default()));
+    let settings = settings.clone();
+    let (sender, links) = watch::channel(Links::default());
     thread("links", move || {
         loop {
             if let Ok(links) = Links::read(&settings) {

@@ -14,7 +14,7 @@ use crate::node::Shared;
 use crate::wire;
 
 /// The longest orders in bytes, which is enough for 50,000 VMs.
-const LONGEST: u64 = 4 << 20;
+const MAX_ORDERS_BYTES: u64 = 4 << 20;
 
 /// Opens the socket. Only root can enter its folder.
 pub(crate) fn start(node: &Shared) -> io::Result<()> {
@@ -33,18 +33,19 @@ pub(crate) fn start(node: &Shared) -> io::Result<()> {
 }
 
 async fn serve(stream: Stream, node: Shared) -> io::Result<()> {
-    let (from, mut to) = split(stream);
-    let (mut from, mut status) = (BufReader::new(from), node.borrow().status.subscribe());
+    let (reader, mut writer) = split(stream);
+    let mut reader = BufReader::new(reader);
+    let mut status = node.borrow().status.subscribe();
     let obey = async {
         loop {
-            let orders = wire::read(&mut from, LONGEST).await?;
+            let orders = wire::read(&mut reader, MAX_ORDERS_BYTES).await?;
             node.borrow_mut().obey(orders);
         }
     };
     let report = async {
         loop {
-            let present = status.borrow_and_update().clone();
-            wire::write(&mut to, &present).await?;
+            let current = status.borrow_and_update().clone();
+            wire::write(&mut writer, &current).await?;
             status.changed().await.map_err(io::Error::other)?;
         }
     };

@@ -41,10 +41,10 @@ pub(crate) struct Node {
     pub(crate) requests: broadcast::Sender<Request>,
     pub(crate) status: watch::Sender<Status>,
     pub(crate) floating: watch::Sender<Wanted>,
-    addresses: Vec<IpAddr>,
+    floating_addresses: Vec<IpAddr>,
     nftables: Box<dyn Filter>,
     /// The tables for the VMs: one for the ports of bridges, and one for the upstream link if that is no bridge.
-    vms: Vec<Table>,
+    vm_tables: Vec<Table>,
     /// The interfaces that the tables are attached to.
     links: Links,
     /// Whether the guard reads the time of each lease.
@@ -93,22 +93,25 @@ impl Node {
         if Freezer::is_frozen() {
             keeper.stay_cut_off();
         }
-        let cluster = settings.voters.get(&settings.node).and_then(|own| own.first());
+        let cluster_address = settings.voters.get(&settings.node).and_then(|own| own.first());
         let mut node = Self {
             me,
             keeper,
             requests: broadcast::Sender::new(16),
             status: watch::Sender::default(),
             floating: watch::Sender::default(),
-            addresses: settings.floating.keys().copied().collect(),
+            floating_addresses: settings.floating.keys().copied().collect(),
             nftables: S::open_filter()?,
-            vms: [Table::of_vms(true)]
+            vm_tables: [Table::of_vms(true)]
                 .into_iter()
                 .chain((!settings.bridge).then(|| Table::of_vms(false)))
                 .collect(),
             links: Links::default(),
             has_guard: settings.guard,
-            other_path: settings.storage.filter(|it| Some(it) != cluster).map(|_| Path::Cluster),
+            other_path: settings
+                .storage
+                .filter(|storage| Some(storage) != cluster_address)
+                .map(|_| Path::Cluster),
             pair: settings.pair.clone(),
             preference: None,
             failure: None,
@@ -123,38 +126,41 @@ impl Node {
 
     /// Removes the table from before a change of the link, and that of an earlier process of a witness.
     fn remove_former_tables(&mut self, settings: &Settings) -> io::Result<()> {
-        let of_link = settings.bridge.then(|| Table::of_vms(false).remove());
-        self.nftables.run(&(of_link.unwrap_or_default() + &witness::rules(&[], false)))
+        let remove_link_table = settings.bridge.then(|| Table::of_vms(false).remove());
+        self.nftables.run(&(remove_link_table.unwrap_or_default() + &witness::rules(&[], false)))
     }
 
     /// Takes over the present interfaces. An interface that was created again has lost its rules.
     pub(crate) fn set_links(&mut self, links: Links) -> Result<()> {
-        if links.identities() != self.links.identities() {
+        if links.indexes() != self.links.indexes() {
             self.attach(&links).context("cannot load the rules of nftables")?;
         }
         let working = links.floating.values().filter(|link| link.works).count();
-        (self.keeper.fit, self.links) = (working == self.addresses.len(), links);
+        self.keeper.fit = working == self.floating_addresses.len();
+        self.links = links;
         Ok(())
     }
 
     fn attach(&mut self, links: &Links) -> io::Result<()> {
         let names: BTreeSet<&str> = links.floating.values().map(|it| it.name.as_str()).collect();
-        let primary = Table::PRIMARY.for_addresses(&Vec::from_iter(names), &self.addresses);
+        let primary =
+            Table::PRIMARY.for_addresses(&Vec::from_iter(names), &self.floating_addresses);
         let upstream = links.upstream.as_ref().map(|link| link.name.as_str());
-        let vms: String = self.vms.iter().map(|table| table.for_vms(upstream)).collect();
+        let vms: String = self.vm_tables.iter().map(|table| table.for_vms(upstream)).collect();
         self.keeper.hurry();
-        self.nftables.run(&(primary + &vms + &self.cards(links)))
+        self.nftables.run(&(primary + &vms + &self.nic_commands(links)))
     }
 
-    /// The commands that name the VMs. The node's own frames must pass its link also if a card has the same address, or it
+    /// The commands that list the NICs of the protected VMs. The node's own frames must pass its link also if a NIC has the same address, or it
     /// might never get a lease. The kernel does not bring such a macvtap interface up.
-    fn cards(&self, links: &Links) -> String {
-        let own = links.upstream.as_ref().and_then(|link| link.hardware?.addr());
+    fn nic_commands(&self, links: &Links) -> String {
+        let own_mac = links.upstream.as_ref().and_then(|link| link.hardware?.addr());
         let fill = |table: &Table| {
-            let cards = self.keeper.protected().into_iter().flat_map(|vms| vms.values().flatten());
-            table.set_cards(cards.filter(|it| table.is_for_bridge() || Some(it.0) != own)) + "\n"
+            let macs = self.keeper.protected().into_iter().flat_map(|vms| vms.values().flatten());
+            table.set_cards(macs.filter(|mac| table.is_for_bridge() || Some(mac.0) != own_mac))
+                + "\n"
         };
-        let all: String = self.vms.iter().map(fill).collect();
+        let all: String = self.vm_tables.iter().map(fill).collect();
         all + &Table::of_vms(true).set_unfiltered(self.keeper.unfiltered()) + "\n"
     }
 
@@ -184,12 +190,15 @@ impl Node {
         if let Some(path) = over_storage.then_some(Path::Storage).or(self.other_path) {
             self.keeper.note_path(from.node, path, now());
         }
-        let answer = self.vote(from, request);
-        let answer = answer.unwrap_or_else(|error| self.failure.replace(error).and(None));
+        let answer = self.vote(from, request).unwrap_or_else(|error| {
+            self.failure = Some(error);
+            None
+        });
         self.carry_out(Vec::new());
         answer
     }
 
+    /// Decides on a request. A changed vote is stored before the answer is returned.
     fn vote(&mut self, from: &Peer, request: Request) -> io::Result<Option<Answer>> {
         let answer = self.keeper.answer(from, request, now());
         if matches!(answer, Some(Answer::Vote { .. }))
@@ -208,14 +217,15 @@ impl Node {
 
     /// Takes over the orders of the controller.
     pub(crate) fn obey(&mut self, orders: Orders) {
-        let has_cards = self.keeper.protected() == orders.protected.as_ref()
+        let has_same_nics = self.keeper.protected() == orders.protected.as_ref()
             && self.keeper.unfiltered().eq(&orders.unfiltered);
         let stored = wire::store(PATIENCE, &orders.guard)
             .and_then(|()| wire::store(STORED_ORDERS, &orders))
             .and_then(|()| wire::store(GUARDED, &orders.guarded));
         let actions = self.keeper.obey(orders, now());
-        let cards = if has_cards { Ok(()) } else { self.nftables.run(&self.cards(&self.links)) };
-        self.failure = self.failure.take().or(stored.and(cards).err());
+        let nics_loaded =
+            if has_same_nics { Ok(()) } else { self.nftables.run(&self.nic_commands(&self.links)) };
+        self.failure = self.failure.take().or(stored.and(nics_loaded).err());
         self.carry_out(actions);
     }
 
@@ -272,7 +282,9 @@ impl Node {
     }
 
     fn apply(&mut self, action: Action) -> io::Result<()> {
-        if let (Action::Confirm(Lease::Node, round), true) = (action, self.has_guard) {
+        if let Action::Confirm(Lease::Node, round) = action
+            && self.has_guard
+        {
             wire::store(RENEWED, &round)?;
         }
         let table =
@@ -285,29 +297,29 @@ impl Node {
             Action::Exclude(exclusion) => return self.exclude(exclusion),
         };
         match lease {
-            Lease::Primary if self.addresses.is_empty() => Ok(()),
+            Lease::Primary if self.floating_addresses.is_empty() => Ok(()),
             Lease::Primary => self.nftables.change(&[Table::PRIMARY], &edits),
-            Lease::Node => self.nftables.change(&self.vms, &edits),
+            Lease::Node => self.nftables.change(&self.vm_tables, &edits),
         }
     }
 
     fn exclude(&mut self, exclusion: Option<Exclusion>) -> io::Result<()> {
-        let mut senders = self.pair.clone();
+        let mut ignored = self.pair.clone();
         match exclusion {
             Some(Exclusion::Server(id)) => {
                 log(format!("the servers do not reach each other: the witness ignores node {id}"));
-                senders.retain(|other, _| *other == id);
+                ignored.retain(|other, _| *other == id);
             }
             Some(Exclusion::Monitors) => {
                 log("the witness reaches only one server: it leaves Ceph's quorum to the two");
             }
             None => {
                 log("the witness listens to both servers again");
-                senders.clear();
+                ignored.clear();
             }
         }
-        let senders: Vec<IpAddr> = senders.into_values().flatten().collect();
-        self.nftables.run(&witness::rules(&senders, exclusion == Some(Exclusion::Monitors)))
+        let ignored: Vec<IpAddr> = ignored.into_values().flatten().collect();
+        self.nftables.run(&witness::rules(&ignored, exclusion == Some(Exclusion::Monitors)))
     }
 
     fn send(&mut self, request: Request) -> io::Result<()> {
@@ -317,14 +329,15 @@ impl Node {
         if !me.voters.contains(&me.node) {
             return Ok(());
         }
-        let action = self.vote(&me, request)?.and_then(|it| self.keeper.count(me.node, it, now()));
+        let own_answer = self.vote(&me, request)?;
+        let action = own_answer.and_then(|answer| self.keeper.count(me.node, answer, now()));
         action.map_or(Ok(()), |action| self.apply(action))
     }
 }
 
 /// Sends a value, if it has changed.
-pub(crate) fn publish<T: PartialEq>(to: &watch::Sender<T>, value: T) {
-    if *to.borrow() != value {
-        to.send_replace(value);
+pub(crate) fn publish<T: PartialEq>(sender: &watch::Sender<T>, value: T) {
+    if *sender.borrow() != value {
+        sender.send_replace(value);
     }
 }

@@ -22,13 +22,13 @@ use crate::transport::Transport;
 use crate::wire;
 
 /// The time between two attempts to connect. TCP's own pauses would grow beyond the time of a lease.
-const AGAIN: Duration = Duration::from_millis(250);
+const RETRY_PERIOD: Duration = Duration::from_millis(250);
 /// The time after which a connection ends whose packets are not acknowledged.
-const UNACKNOWLEDGED: Duration = Duration::from_secs(2);
+const ACK_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time after which a connection without messages ends, and an attempt to connect.
-const IDLE: Duration = Duration::from_secs(3);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The longest message in bytes.
-const LONGEST: u64 = 4096;
+const MAX_MESSAGE_BYTES: u64 = 4096;
 
 /// What all connections share.
 struct Peers<T> {
@@ -42,7 +42,8 @@ struct Peers<T> {
 
 /// Starts the clients, and on a coordinator the servers.
 pub(crate) fn start<T: Transport>(settings: &Settings, node: &Shared) -> io::Result<()> {
-    let (node, transport) = (Rc::clone(node), T::open()?);
+    let node = Rc::clone(node);
+    let transport = T::open()?;
     let peers = Rc::new(Peers {
         node,
         transport,
@@ -54,7 +55,7 @@ pub(crate) fn start<T: Transport>(settings: &Settings, node: &Shared) -> io::Res
             if *voter == settings.node {
                 spawn_local(Rc::clone(&peers).listen(T::listen(address)?));
             } else {
-                spawn_local(Rc::clone(&peers).follow(*voter, address));
+                spawn_local(Rc::clone(&peers).stay_connected(*voter, address));
             }
         }
     }
@@ -62,18 +63,18 @@ pub(crate) fn start<T: Transport>(settings: &Settings, node: &Shared) -> io::Res
 }
 
 async fn connect<T: Transport>(address: SocketAddr) -> io::Result<T::Socket> {
-    timeout(IDLE, T::connect(address)).await?
+    timeout(IDLE_TIMEOUT, T::connect(address)).await?
 }
 
 /// Begins attempts until one ends. They overlap, so that a slow path works, and one that returns is used at once.
-async fn first<T: Send + 'static, F>(mut attempt: impl FnMut() -> F) -> io::Result<T>
+async fn first_to_end<T: Send + 'static, F>(mut attempt: impl FnMut() -> F) -> io::Result<T>
 where
     F: Future<Output = io::Result<T>> + Send + 'static,
 {
     let mut attempts = JoinSet::new();
     loop {
         attempts.spawn(attempt());
-        if let Ok(Some(ended)) = timeout(AGAIN, attempts.join_next()).await {
+        if let Ok(Some(ended)) = timeout(RETRY_PERIOD, attempts.join_next()).await {
             return ended?;
         }
     }
@@ -81,41 +82,45 @@ where
 
 impl<T: Transport> Peers<T> {
     /// Keeps a connection to a coordinator.
-    async fn follow(self: Rc<Self>, voter: NodeId, address: SocketAddr) {
-        let mut logged = false;
+    async fn stay_connected(self: Rc<Self>, voter: NodeId, address: SocketAddr) {
+        let mut has_logged = false;
         loop {
-            let (begin, mut has_answered) = (Instant::now(), false);
-            let Err(error) = self.ask(voter, address, &mut has_answered).await;
-            if has_answered || !logged {
+            let attempted_at = Instant::now();
+            let mut has_answered = false;
+            let Err(error) = self.request_leases(voter, address, &mut has_answered).await;
+            if has_answered || !has_logged {
                 log(format!("no connection to the coordinator at {}: {error}", address.ip()));
-                logged = true;
+                has_logged = true;
             }
-            sleep_until(begin + AGAIN).await;
+            sleep_until(attempted_at + RETRY_PERIOD).await;
         }
     }
 
-    async fn ask(
+    /// Sends the requests of this node over one connection and counts the answers, until an error ends it.
+    async fn request_leases(
         &self,
         voter: NodeId,
         address: SocketAddr,
         has_answered: &mut bool,
     ) -> io::Result<!> {
-        let socket = first(|| connect::<T>(address)).await?;
+        let socket = first_to_end(|| connect::<T>(address)).await?;
         let name = self.names.get(&voter).cloned().unwrap_or_default();
-        let handshake = self.transport.client_handshake(socket, name, UNACKNOWLEDGED);
-        let (from, mut to) = split(timeout(IDLE, handshake).await??);
-        let (mut from, me) = (BufReader::with_capacity(256, from), self.node.borrow().me.clone());
-        wire::write(&mut to, &me).await?;
+        let handshake = self.transport.client_handshake(socket, name, ACK_TIMEOUT);
+        let (reader, mut writer) = split(timeout(IDLE_TIMEOUT, handshake).await??);
+        let mut reader = BufReader::with_capacity(256, reader);
+        let me = self.node.borrow().me.clone();
+        wire::write(&mut writer, &me).await?;
         let mut requests = self.node.borrow().requests.subscribe();
         self.node.borrow_mut().hurry();
         let send = async {
             loop {
-                wire::write(&mut to, &requests.recv().await.map_err(io::Error::other)?).await?;
+                wire::write(&mut writer, &requests.recv().await.map_err(io::Error::other)?).await?;
             }
         };
         let count = async {
             loop {
-                let answer = timeout(IDLE, wire::read(&mut from, LONGEST)).await??;
+                let answer =
+                    timeout(IDLE_TIMEOUT, wire::read(&mut reader, MAX_MESSAGE_BYTES)).await??;
                 self.node.borrow_mut().count(voter, answer);
                 *has_answered = true;
             }
@@ -126,12 +131,12 @@ impl<T: Transport> Peers<T> {
     async fn listen(self: Rc<Self>, mut listener: T::Listener) {
         let mut handshakes = Handshakes::default();
         loop {
-            let Ok((socket, from)) = T::accept(&mut listener).await else {
-                sleep(AGAIN).await;
+            let Ok((socket, client)) = T::accept(&mut listener).await else {
+                sleep(RETRY_PERIOD).await;
                 continue;
             };
-            handshakes.make_room(from, HANDSHAKES.max(self.names.len()));
-            handshakes.add(from, spawn_local(Rc::clone(&self).admit(socket)).abort_handle());
+            handshakes.make_room(client, HANDSHAKES.max(self.names.len()));
+            handshakes.add(client, spawn_local(Rc::clone(&self).admit(socket)).abort_handle());
         }
     }
 
@@ -140,9 +145,12 @@ impl<T: Transport> Peers<T> {
         let over_storage = Some(T::own_address(&socket)?.ip().to_canonical()) == self.storage;
         let stream = timeout(HANDSHAKE, self.transport.server_handshake(socket)).await??;
         let mut stream = BufReader::with_capacity(256, stream);
-        let peer: Peer = timeout(IDLE, wire::read(&mut stream, LONGEST)).await??;
+        let peer: Peer =
+            timeout(IDLE_TIMEOUT, wire::read(&mut stream, MAX_MESSAGE_BYTES)).await??;
         let name = self.names.get(&peer.node).ok_or(io::ErrorKind::PermissionDenied)?;
-        T::is_of(stream.get_ref(), name).then_some(()).ok_or(io::ErrorKind::PermissionDenied)?;
+        if !T::is_of(stream.get_ref(), name) {
+            return Err(io::ErrorKind::PermissionDenied.into());
+        }
         spawn_local(self.answer(peer, over_storage, stream));
         Ok(())
     }
@@ -154,10 +162,11 @@ impl<T: Transport> Peers<T> {
         mut stream: impl AsyncBufRead + AsyncWrite + Unpin,
     ) -> io::Result<!> {
         loop {
-            let request = timeout(IDLE, wire::read(&mut stream, LONGEST)).await??;
+            let request =
+                timeout(IDLE_TIMEOUT, wire::read(&mut stream, MAX_MESSAGE_BYTES)).await??;
             let answer = self.node.borrow_mut().answer(&peer, request, over_storage);
             if let Some(answer) = answer {
-                timeout(IDLE, wire::write(&mut stream, &answer)).await??;
+                timeout(IDLE_TIMEOUT, wire::write(&mut stream, &answer)).await??;
             }
         }
     }
@@ -173,7 +182,7 @@ mod tests {
 
     /// The second attempt is slow, and all others hang.
     async fn numbered(number: u32) -> io::Result<u32> {
-        sleep(AGAIN * if number == 2 { 2 } else { 200 }).await;
+        sleep(RETRY_PERIOD * if number == 2 { 2 } else { 200 }).await;
         Ok(number)
     }
 
@@ -184,7 +193,7 @@ mod tests {
             number += 1;
             numbered(number)
         };
-        assert_eq!(first(attempt).await.unwrap(), 2);
+        assert_eq!(first_to_end(attempt).await.unwrap(), 2);
     }
 
     #[tokio::test]

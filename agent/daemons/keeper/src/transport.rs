@@ -14,7 +14,7 @@ use trilith_node::services::owned::keeper::SECRETS;
 use trilith_tls::{Ends, is_of};
 
 /// The traffic class with DSCP CS6, for network control (RFC 4594).
-const CLASS: u32 = 48 << 2;
+const TRAFFIC_CLASS: u32 = 48 << 2;
 /// `TC_PRIO_INTERACTIVE`, for the queues of this node.
 const PRIORITY: u32 = 6;
 
@@ -40,12 +40,12 @@ pub trait Transport: Sized + 'static {
     /// The address at which an accepted connection has arrived.
     fn own_address(socket: &Self::Socket) -> io::Result<SocketAddr>;
     /// The handshake of a client. It fails unless the server has this name. The connection ends when a packet is not
-    /// acknowledged within `patience`.
+    /// acknowledged within `ack_timeout`.
     fn client_handshake(
         &self,
         socket: Self::Socket,
         name: String,
-        patience: Duration,
+        ack_timeout: Duration,
     ) -> impl Future<Output = io::Result<Self::Stream>>;
     /// The handshake of a server. It accepts every member of the cluster.
     fn server_handshake(
@@ -70,7 +70,7 @@ impl Transport for Tls {
 
     fn listen(address: SocketAddr) -> io::Result<TcpListener> {
         let listener = bind(address)?;
-        prefer(&SockRef::from(&listener), address)?;
+        prioritise(&SockRef::from(&listener), address)?;
         Ok(listener)
     }
 
@@ -80,7 +80,7 @@ impl Transport for Tls {
 
     async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
         let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-        prefer(&SockRef::from(&socket), address)?;
+        prioritise(&SockRef::from(&socket), address)?;
         socket.connect(address).await
     }
 
@@ -92,16 +92,16 @@ impl Transport for Tls {
         &self,
         socket: TcpStream,
         name: String,
-        patience: Duration,
+        ack_timeout: Duration,
     ) -> io::Result<Self::Stream> {
         socket.set_nodelay(true)?;
-        SockRef::from(&socket).set_tcp_user_timeout(Some(patience))?;
+        SockRef::from(&socket).set_tcp_user_timeout(Some(ack_timeout))?;
         let handshake = self.0.client.connect(name.try_into().map_err(io::Error::other)?, socket);
         handshake.await.map(TlsStream::Client)
     }
 
     async fn server_handshake(&self, socket: TcpStream) -> io::Result<Self::Stream> {
-        prefer(&SockRef::from(&socket), socket.local_addr()?)?;
+        prioritise(&SockRef::from(&socket), socket.local_addr()?)?;
         self.0.server.accept(socket).await.map(TlsStream::Server)
     }
 
@@ -111,8 +111,12 @@ impl Transport for Tls {
 }
 
 /// Marks the packets of a socket, so that queues can send them before bulk traffic.
-fn prefer(socket: &SockRef<'_>, address: SocketAddr) -> io::Result<()> {
-    if address.is_ipv4() { socket.set_tos_v4(CLASS) } else { socket.set_tclass_v6(CLASS) }?;
+fn prioritise(socket: &SockRef<'_>, address: SocketAddr) -> io::Result<()> {
+    if address.is_ipv4() {
+        socket.set_tos_v4(TRAFFIC_CLASS)
+    } else {
+        socket.set_tclass_v6(TRAFFIC_CLASS)
+    }?;
     // Setting the class resets the priority.
     socket.set_priority(PRIORITY)
 }

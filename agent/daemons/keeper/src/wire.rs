@@ -10,13 +10,13 @@ use tokio::io::{
 };
 use trilith_host::fs;
 
-/// Reads a message of at most `longest` bytes. Not cancel-safe.
+/// Reads a message of at most `max_bytes` bytes. Not cancel-safe.
 pub(crate) async fn read<T: DeserializeOwned>(
-    from: &mut (impl AsyncBufRead + Unpin),
-    longest: u64,
+    reader: &mut (impl AsyncBufRead + Unpin),
+    max_bytes: u64,
 ) -> io::Result<T> {
     let mut line = Vec::new();
-    if from.take(longest).read_until(b'\n', &mut line).await? == 0 {
+    if reader.take(max_bytes).read_until(b'\n', &mut line).await? == 0 {
         return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the connection was closed"));
     }
     Ok(serde_json::from_slice(&line)?)
@@ -24,13 +24,13 @@ pub(crate) async fn read<T: DeserializeOwned>(
 
 /// Sends a message.
 pub(crate) async fn write(
-    to: &mut (impl AsyncWrite + Unpin),
+    writer: &mut (impl AsyncWrite + Unpin),
     message: &impl Serialize,
 ) -> io::Result<()> {
     let mut line = serde_json::to_vec(message)?;
     line.push(b'\n');
-    to.write_all(&line).await?;
-    to.flush().await
+    writer.write_all(&line).await?;
+    writer.flush().await
 }
 
 /// Reads a file.
