@@ -1,5 +1,5 @@
-//! Tells the neighbours that an address is at this interface: by a gratuitous ARP request (RFC 5227, 3), or an unsolicited
-//! neighbour advertisement (RFC 4861, 7.2.6).
+//! Tells the neighbours that an address is at this interface: by a gratuitous ARP request
+//! (RFC 5227, 3), or an unsolicited neighbour advertisement (RFC 4861, 7.2.6).
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};

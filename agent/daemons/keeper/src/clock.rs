@@ -1,4 +1,5 @@
-//! Compares the system clock with chrony's sources, steps it, and publishes the time ([`trilith_protocol::clock`]).
+//! Compares the system clock with chrony's sources, steps it, and publishes the time
+//! ([`trilith_protocol::clock`]).
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::net::{SocketAddr, ToSocketAddrs as _, UdpSocket};
@@ -39,7 +40,8 @@ pub struct Service {
 }
 
 impl Service {
-    /// Publishes the first time. `step` steps the system clock from one base to another, unless they agree.
+    /// Publishes the first time. `step` steps the system clock from one base to another, unless
+    /// they agree.
     pub fn start(step: fn(i64, i64)) -> Result<Self> {
         let config = fs::read_to_string(chrony::CONFIG).context("cannot read chrony's settings")?;
         let clock = published().unwrap_or_else(|| {
@@ -141,7 +143,8 @@ fn request_time(server: SocketAddr, read: Reader) -> Option<i64> {
     read(&answer[..length], nonce).filter(|_| uptime() - sent_at <= 2)
 }
 
-/// Steps the system clock from one base to another. A container shares the clock of its host, and leaves it alone.
+/// Steps the system clock from one base to another. A container shares the clock of its host, and
+/// leaves it alone.
 fn step(from: i64, to: i64) {
     if agree(from, to) || Path::new("/run/systemd/container").exists() {
         return;

@@ -1,5 +1,5 @@
-//! Adds the floating addresses while this node is the primary, and removes them afterwards. Safety does not depend on
-//! this: without a lease, the kernel drops their frames.
+//! Adds the floating addresses while this node is the primary, and removes them afterwards. Safety
+//! does not depend on this: without a lease, the kernel drops their frames.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -18,7 +18,8 @@ use crate::links::Link;
 use crate::log::log;
 use crate::system::System;
 
-/// The pauses before the announcements of an address, in milliseconds. Switches and neighbours may miss one.
+/// The pauses before the announcements of an address, in milliseconds. Switches and neighbours may
+/// miss one.
 const ANNOUNCEMENT_PAUSES_MS: [u64; 5] = [0, 50, 150, 800, 4000];
 
 /// The floating addresses with their interfaces.
@@ -78,7 +79,8 @@ pub(crate) async fn set(address: IpAddr, link: &Link, held: bool) -> Result<()> 
     }
 }
 
-/// The address has no subnet, and one of IPv6 is deprecated: so the node never chooses it for connections of its own.
+/// The address has no subnet, and one of IPv6 is deprecated: so the node never chooses it for
+/// connections of its own.
 async fn change(handle: &Handle, address: IpAddr, index: u32, held: bool) -> Result<(), Error> {
     let prefix_length = if address.is_ipv6() { 128 } else { 32 };
     let mut add = handle.address().add(index, address, prefix_length).replace();

@@ -1,6 +1,8 @@
-//! Stops and continues VMs by their control groups. libvirt cannot pause a VM whose disks do not answer.
+//! Stops and continues VMs by their control groups. libvirt cannot pause a VM whose disks do not
+//! answer.
 //!
-//! This has a thread of its own, because reading the command line of a process can wait for that process.
+//! This has a thread of its own, because reading the command line of a process can wait for that
+//! process.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -39,7 +41,8 @@ pub enum Order {
 pub trait Groups {
     /// The folders of the control groups of these VMs.
     fn find(&self, vms: &BTreeSet<VmId>) -> io::Result<BTreeSet<String>>;
-    /// Writes to a file of some control groups. An error does not keep the other groups from getting the value.
+    /// Writes to a file of some control groups. An error does not keep the other groups from
+    /// getting the value.
     fn write(&self, groups: &BTreeSet<String>, file: &str, value: &str) -> io::Result<()>;
     /// Creates [`FENCED`].
     fn request_restart(&self) -> io::Result<()>;
@@ -187,8 +190,9 @@ impl Groups for Real {
     }
 }
 
-/// The control group that has only this VM, from the one that its QEMU is in. That is the scope which libvirt has made. In a
-/// container without controllers libvirt makes none, and the VM gets a new group.
+/// The control group that has only this VM, from the one that its QEMU is in. That is the scope
+/// which libvirt has made. In a container without controllers libvirt makes none, and the VM gets a
+/// new group.
 fn own_group(current_group: &str, vm: &VmId) -> String {
     match current_group.strip_prefix("/machine.slice/").and_then(|rest| rest.split('/').next()) {
         Some(scope) => format!("/machine.slice/{scope}"),

@@ -1,5 +1,5 @@
-//! The guard ([`trilith_protocol::keeper::guard`]). It reads the keeper's files, so it also works if the keeper hangs. If
-//! the guard fails or stops reporting, systemd resets the node.
+//! The guard ([`trilith_protocol::keeper::guard`]). It reads the keeper's files, so it also works
+//! if the keeper hangs. If the guard fails or stops reporting, systemd resets the node.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -28,10 +28,12 @@ pub(crate) const PATIENCE: &str = "/run/trilith-keeper/patience.json";
 const WATCHDOG: &str = "/sys/class/watchdog/watchdog0";
 /// The time between two checks.
 const PERIOD: Duration = Duration::from_secs(1);
-/// The microseconds without a sign of life after which systemd resets the node. The unit's limit is for a slow start.
+/// The microseconds without a sign of life after which systemd resets the node. The unit's limit is
+/// for a slow start.
 const WATCHDOG_TIMEOUT_USEC: u32 = 10_000_000;
 
-/// Guards as long as the node has PCI devices for VMs. Without a hardware watchdog, nobody could rely on it, and it ends.
+/// Guards as long as the node has PCI devices for VMs. Without a hardware watchdog, nobody could
+/// rely on it, and it ends.
 #[expect(clippy::disallowed_methods, reason = "the end of a lease is no event")]
 pub fn run() -> Result<()> {
     let read = |name| fs::read_to_string(format!("{WATCHDOG}/{name}")).unwrap_or_default();

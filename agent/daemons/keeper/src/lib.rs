@@ -1,7 +1,9 @@
-//! Holds the leases of this node ([`trilith_protocol::keeper`]), and on a coordinator grants those of the others.
+//! Holds the leases of this node ([`trilith_protocol::keeper`]), and on a coordinator grants those
+//! of the others.
 //!
-//! A lease ends a second after the last request, so nothing may delay this program: it is locked in memory, has real-time
-//! priority, and its main thread waits for no disk. If it fails, the kernel ends its leases.
+//! A lease ends a second after the last request, so nothing may delay this program: it is locked in
+//! memory, has real-time priority, and its main thread waits for no disk. If it fails, the kernel
+//! ends its leases.
 
 mod announce; // the frames that tell neighbours where an address is
 pub mod clock; // compares and steps the clock, in a process of its own

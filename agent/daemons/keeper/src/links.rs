@@ -1,4 +1,5 @@
-//! Finds the interfaces of the floating addresses and of the VMs, by the addresses that this node has on them.
+//! Finds the interfaces of the floating addresses and of the VMs, by the addresses that this node
+//! has on them.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -58,7 +59,8 @@ impl Links {
     }
 }
 
-/// The interface that has the node's address `own`. `floating`: the floating address that belongs on it.
+/// The interface that has the node's address `own`. `floating`: the floating address that belongs
+/// on it.
 fn find_link(entries: &[InterfaceAddress], own: IpAddr, floating: Option<IpAddr>) -> Option<Link> {
     let name = &entries.iter().find(|entry| ip_address(entry) == Some(own))?.interface_name;
     let mut entries_of_link = entries.iter().filter(|entry| entry.interface_name == *name);
@@ -81,7 +83,8 @@ fn ip_address(entry: &InterfaceAddress) -> Option<IpAddr> {
     v4.or_else(|| Some(address.as_sockaddr_in6()?.ip().into()))
 }
 
-/// Follows the interfaces in a thread of its own: the kernel lets it wait while other programs change interfaces.
+/// Follows the interfaces in a thread of its own: the kernel lets it wait while other programs
+/// change interfaces.
 #[expect(
     clippy::disallowed_methods,
     reason = "polling each second needs no recovery from lost netlink events"

@@ -1,4 +1,5 @@
-//! Writes messages to standard error in a thread of its own, because the journal may wait for a disk.
+//! Writes messages to standard error in a thread of its own, because the journal may wait for a
+//! disk.
 
 use std::io;
 use std::sync::OnceLock;

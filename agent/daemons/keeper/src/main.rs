@@ -1,6 +1,7 @@
 //! `trilith-keeper`: holds the leases of this node.
 //!
-//! `trilith-keeper guard` is the second process on a node with PCI devices for VMs. `trilith-keeper clock` keeps the time.
+//! `trilith-keeper guard` is the second process on a node with PCI devices for VMs.
+//! `trilith-keeper clock` keeps the time.
 
 use std::process::ExitCode;
 

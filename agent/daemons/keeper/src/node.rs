@@ -43,19 +43,22 @@ pub(crate) struct Node {
     pub(crate) floating: watch::Sender<Wanted>,
     floating_addresses: Vec<IpAddr>,
     nftables: Box<dyn Filter>,
-    /// The tables for the VMs: one for the ports of bridges, and one for the upstream link if that is no bridge.
+    /// The tables for the VMs: one for the ports of bridges, and one for the upstream link if that
+    /// is no bridge.
     vm_tables: Vec<Table>,
     /// The interfaces that the tables are attached to.
     links: Links,
     /// Whether the guard reads the time of each lease.
     has_guard: bool,
-    /// The network of the requests that do not arrive over Ceph's, if that is known to be the cluster network.
+    /// The network of the requests that do not arrive over Ceph's, if that is known to be the
+    /// cluster network.
     other_path: Option<Path>,
     /// The addresses of the two servers of a witness.
     pair: BTreeMap<NodeId, Vec<IpAddr>>,
     /// The preference that the witness has stored.
     preference: Option<Preference>,
-    /// The first error. After it nothing is carried out, because an action may depend on the failed one.
+    /// The first error. After it nothing is carried out, because an action may depend on the failed
+    /// one.
     failure: Option<io::Error>,
 }
 
@@ -124,7 +127,8 @@ impl Node {
         Ok(node)
     }
 
-    /// Removes the table from before a change of the link, and that of an earlier process of a witness.
+    /// Removes the table from before a change of the link, and that of an earlier process of a
+    /// witness.
     fn remove_former_tables(&mut self, settings: &Settings) -> io::Result<()> {
         let remove_link_table = settings.bridge.then(|| Table::of_vms(false).remove());
         self.nftables.run(&(remove_link_table.unwrap_or_default() + &witness::rules(&[], false)))
@@ -151,8 +155,9 @@ impl Node {
         self.nftables.run(&(primary + &vms + &self.nic_commands(links)))
     }
 
-    /// The commands that list the NICs of the protected VMs. The node's own frames must pass its link also if a NIC has the same address, or it
-    /// might never get a lease. The kernel does not bring such a macvtap interface up.
+    /// The commands that list the NICs of the protected VMs. The node's own frames must pass its
+    /// link also if a NIC has the same address, or it might never get a lease. The kernel does not
+    /// bring such a macvtap interface up.
     fn nic_commands(&self, links: &Links) -> String {
         let own_mac = links.upstream.as_ref().and_then(|link| link.hardware?.addr());
         let fill = |table: &Table| {
@@ -265,7 +270,8 @@ impl Node {
         self.store_preference();
     }
 
-    /// Only a witness waits for its disk. It has no VMs to freeze, and the preference rarely changes.
+    /// Only a witness waits for its disk. It has no VMs to freeze, and the preference rarely
+    /// changes.
     fn store_preference(&mut self) {
         let Seat::Witness(Some(witness)) = &self.keeper.seat else { return };
         let preference = witness.preference();

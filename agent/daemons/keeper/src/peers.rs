@@ -1,5 +1,5 @@
-//! The connections between the keepers: from each node to each coordinator, over each network, with mutual TLS. A client
-//! sends its [`Peer`] and then requests.
+//! The connections between the keepers: from each node to each coordinator, over each network, with
+//! mutual TLS. A client sends its [`Peer`] and then requests.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -21,7 +21,8 @@ use crate::node::Shared;
 use crate::transport::Transport;
 use crate::wire;
 
-/// The time between two attempts to connect. TCP's own pauses would grow beyond the time of a lease.
+/// The time between two attempts to connect. TCP's own pauses would grow beyond the time of a
+/// lease.
 const RETRY_PERIOD: Duration = Duration::from_millis(250);
 /// The time after which a connection ends whose packets are not acknowledged.
 const ACK_TIMEOUT: Duration = Duration::from_secs(2);
@@ -66,7 +67,8 @@ async fn connect<T: Transport>(address: SocketAddr) -> io::Result<T::Socket> {
     timeout(IDLE_TIMEOUT, T::connect(address)).await?
 }
 
-/// Begins attempts until one ends. They overlap, so that a slow path works, and one that returns is used at once.
+/// Begins attempts until one ends. They overlap, so that a slow path works, and one that returns is
+/// used at once.
 async fn first_to_end<T: Send + 'static, F>(mut attempt: impl FnMut() -> F) -> io::Result<T>
 where
     F: Future<Output = io::Result<T>> + Send + 'static,
@@ -96,7 +98,8 @@ impl<T: Transport> Peers<T> {
         }
     }
 
-    /// Sends the requests of this node over one connection and counts the answers, until an error ends it.
+    /// Sends the requests of this node over one connection and counts the answers, until an error
+    /// ends it.
     async fn request_leases(
         &self,
         voter: NodeId,

@@ -32,7 +32,8 @@ pub trait System: 'static {
     fn follow_links(settings: &Settings) -> io::Result<watch::Receiver<Links>>;
     /// Adds an address to an interface, or removes it.
     fn set_address(address: IpAddr, link: &Link, held: bool) -> impl Future<Output = Result<()>>;
-    /// Starts a thread that calls [`freezer::carry_out`] for each order, and again after each [`freezer::AGAIN`].
+    /// Starts a thread that calls [`freezer::carry_out`] for each order, and again after each
+    /// [`freezer::AGAIN`].
     fn start_freezer() -> io::Result<Sink<Order>>;
     /// Opens a socket for messages to systemd; `None`: systemd expects none.
     fn open_notifier() -> io::Result<Option<Sink<&'static str>>>;

@@ -1,4 +1,5 @@
-//! TCP with mutual TLS between the keepers, and the options of its sockets. The callers limit the time of each step.
+//! TCP with mutual TLS between the keepers, and the options of its sockets. The callers limit the
+//! time of each step.
 
 use std::io;
 use std::net::SocketAddr;
@@ -39,8 +40,8 @@ pub trait Transport: Sized + 'static {
     fn connect(address: SocketAddr) -> impl Future<Output = io::Result<Self::Socket>> + Send;
     /// The address at which an accepted connection has arrived.
     fn own_address(socket: &Self::Socket) -> io::Result<SocketAddr>;
-    /// The handshake of a client. It fails unless the server has this name. The connection ends when a packet is not
-    /// acknowledged within `ack_timeout`.
+    /// The handshake of a client. It fails unless the server has this name. The connection ends
+    /// when a packet is not acknowledged within `ack_timeout`.
     fn client_handshake(
         &self,
         socket: Self::Socket,

@@ -1,4 +1,5 @@
-//! Feeds systemd's watchdog from the main thread, so that a keeper that hangs restarts before its node is fenced.
+//! Feeds systemd's watchdog from the main thread, so that a keeper that hangs restarts before its
+//! node is fenced.
 
 use std::io;
 use std::os::unix::net::UnixDatagram;
