@@ -24,11 +24,11 @@ mod commands; // commands of operators, forwarded by the agent
 mod demand; // the times in which a hypervisor follows all records
 mod departures; // the moves of VMs from this node that may begin
 mod host; // the state of this node, and requests to its updater
-mod keeper; // the state of the rollout in ZooKeeper
 mod majors; // upgrades of Ceph and Postgres to another major version
 mod patroni; // switchovers and elections of Patroni
 mod power; // switches servers off and on
 pub mod relay; // live migration by a coordinator
+mod rollout_store; // the state of the rollout in ZooKeeper
 mod rounds; // main loop of the rollout: read the state, decide, take one step
 mod shutdown; // requests for the shutdown of this node
 mod tls; // connections with the certificate of this node

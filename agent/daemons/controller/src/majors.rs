@@ -3,15 +3,15 @@
 use trilith_cluster::rollout::majors::{Action, Step, ceph::require};
 use trilith_node::render::rollout::settings::Settings;
 
-use crate::keeper::{Seen, Store, StoreError};
 use crate::patroni::{self, Election};
+use crate::rollout_store::{RolloutStore, Seen, StoreError};
 use crate::rounds::RoundError;
 use crate::{ceph, host};
 
 /// Takes a step that was decided from `seen`.
 pub(crate) async fn carry_out(
     settings: &Settings,
-    store: &Store,
+    store: &RolloutStore,
     seen: &Seen,
     step: Step,
 ) -> Result<(), RoundError> {

@@ -29,8 +29,8 @@ use crate::ceph::{self, CephError, Hosts};
 use crate::commands::{self, Order};
 use crate::departures::Departures;
 use crate::host::{self, HostError};
-use crate::keeper::{Seen, Store, StoreError};
 use crate::patroni::{self, PatroniError};
+use crate::rollout_store::{RolloutStore, Seen, StoreError};
 use crate::{demand, relay};
 
 pub(crate) mod news; // requests and records from the part for VMs
@@ -49,7 +49,7 @@ const CONNECT: Duration = Duration::from_secs(30);
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RoundError {
     #[error(transparent)]
-    Keeper(#[from] StoreError),
+    Store(#[from] StoreError),
     #[error(transparent)]
     Host(#[from] HostError),
     #[error(transparent)]
@@ -118,7 +118,7 @@ pub(crate) async fn run(
         let (urgent, latest) = demand::next_session(&rounds.settings);
         // Only the few nodes with an open request notice an election.
         let is_rare =
-            matches!(&ended, RoundError::Keeper(StoreError::Client(it)) if is_connection_lost(it));
+            matches!(&ended, RoundError::Store(StoreError::Client(it)) if is_connection_lost(it));
         rounds.excuse(&ended.to_string(), (urgent, if is_rare { urgent } else { latest })).await;
     }
 }
@@ -134,41 +134,41 @@ impl Rounds {
 
     /// Runs rounds in one ZooKeeper session, and returns the error that ended it.
     async fn session(&mut self) -> RoundError {
-        let connecting = timeout(CONNECT, Store::connect(&self.settings)).await;
-        let keeper = match connecting {
-            Ok(Ok(keeper)) => keeper,
+        let connecting = timeout(CONNECT, RolloutStore::connect(&self.settings)).await;
+        let store = match connecting {
+            Ok(Ok(store)) => store,
             Ok(Err(error)) => return error.into(),
             Err(_) => return StoreError::Client(zookeeper_client::Error::Timeout).into(),
         };
         loop {
-            match self.round(&keeper).await {
+            match self.round(&store).await {
                 Ok(Pace::AtOnce) => self.trouble = None,
                 Ok(Pace::Calm) => {
                     self.trouble = None;
-                    self.wait(&keeper).await;
+                    self.wait(&store).await;
                 }
-                Err(RoundError::Keeper(StoreError::Client(error))) => {
+                Err(RoundError::Store(StoreError::Client(error))) => {
                     return StoreError::Client(error).into();
                 }
                 // Another node changed the state first.
-                Err(RoundError::Keeper(StoreError::Changed)) => {}
+                Err(RoundError::Store(StoreError::Changed)) => {}
                 Err(error) => {
                     self.stay();
                     self.trouble = Some(error.to_string());
                     self.tell(error.to_string());
-                    self.wait(&keeper).await;
+                    self.wait(&store).await;
                 }
             }
         }
     }
 
     /// Reads the state, and takes one step at most.
-    async fn round(&mut self, keeper: &Store) -> Result<Pace, RoundError> {
+    async fn round(&mut self, store: &RolloutStore) -> Result<Pace, RoundError> {
         self.requests.clone_from(&self.news.borrow_and_update());
         // The choice holds for all looks of this round.
         let is_sparing = demand::is_sparing(&self.settings);
-        keeper.limit(is_sparing && !demand::exists());
-        let (seen, ceph) = self.see(keeper).await?;
+        store.limit(is_sparing && !demand::exists());
+        let (seen, ceph) = self.see(store).await?;
         let me = self.settings.node;
         let view = self.view(&seen, ceph.clone());
         if is_sparing && part::needs_others(me, &view) {
@@ -179,7 +179,7 @@ impl Rounds {
             demand::raise();
         }
         if let Some(step) = majors::next(me, &view) {
-            crate::majors::carry_out(&self.settings, keeper, &seen, step).await?;
+            crate::majors::carry_out(&self.settings, store, &seen, step).await?;
         }
         self.period = if view.majors.under_way() == Some(majors::Service::Postgresql) {
             HURRY
@@ -190,13 +190,13 @@ impl Rounds {
         let next = next(me, &view);
         self.tell(next.to_string());
         if !matches!(next, Next::Do(Step::Move(_))) {
-            self.move_as_requested(keeper, &seen).await?;
+            self.move_as_requested(store, &seen).await?;
         }
         match next {
-            Next::Do(Step::Commit { boot }) => self.commit(keeper, boot, ceph).await,
+            Next::Do(Step::Commit { boot }) => self.commit(store, boot, ceph).await,
             Next::Do(step) => {
                 let again = self.last.replace(step.clone()).as_ref() == Some(&step);
-                self.carry_out(keeper, &seen, step).await?;
+                self.carry_out(store, &seen, step).await?;
                 Ok(if again { Pace::Calm } else { Pace::AtOnce })
             }
             Next::Wait(_) | Next::Halted(_) | Next::Rest => {
@@ -218,10 +218,10 @@ impl Rounds {
     ///
     /// The report of this node already says so ([`NodeReport::moves`]), and a node that begins its upgrade after that
     /// waits for these moves before it restarts. An upgrade that began earlier is visible in the last look.
-    async fn move_as_requested(&self, keeper: &Store, seen: &Seen) -> Result<(), RoundError> {
+    async fn move_as_requested(&self, store: &RolloutStore, seen: &Seen) -> Result<(), RoundError> {
         let mut moves = self.requested_moves(seen);
         if !moves.is_empty() {
-            moves = self.requested_moves(&self.look(keeper).await?);
+            moves = self.requested_moves(&self.look(store).await?);
         }
         if moves.is_empty() {
             return Ok(self.departures.request(None)?);
@@ -231,49 +231,49 @@ impl Rounds {
 
     /// Reads everything that the decision depends on. Ceph may take long to answer, so ZooKeeper is read again after
     /// it.
-    async fn see(&mut self, keeper: &Store) -> Result<(Seen, Option<Ceph>), RoundError> {
-        let seen = self.look(keeper).await?;
+    async fn see(&mut self, store: &RolloutStore) -> Result<(Seen, Option<Ceph>), RoundError> {
+        let seen = self.look(store).await?;
         if seen.is_part
             || (!seen.upgrades_ceph() && !needs_ceph(self.settings.node, &self.view(&seen, None)))
         {
             return Ok((seen, None));
         }
         let ceph = self.ceph(Hosts::Only(self.settings.node), &seen).await;
-        Ok((self.look(keeper).await?, ceph))
+        Ok((self.look(store).await?, ceph))
     }
 
     /// Commits to the activation, if a last look at the state still calls for it. The step cannot be undone, and
     /// ZooKeeper itself only checks that the request and the node upgrade are unchanged.
     async fn commit(
         &mut self,
-        keeper: &Store,
+        store: &RolloutStore,
         boot: String,
         ceph: Option<Ceph>,
     ) -> Result<Pace, RoundError> {
-        let seen = self.look(keeper).await?;
+        let seen = self.look(store).await?;
         let step = Step::Commit { boot };
         if next(self.settings.node, &self.view(&seen, ceph)) == Next::Do(step.clone()) {
             self.last = Some(step.clone());
-            self.carry_out(keeper, &seen, step).await?;
+            self.carry_out(store, &seen, step).await?;
         }
         Ok(Pace::AtOnce)
     }
 
     /// Reports the state of this node, and reads that of the cluster. A node that cannot do either withdraws and counts
     /// as silent. Otherwise its lock and its outdated report would block all others.
-    async fn look(&self, keeper: &Store) -> Result<Seen, RoundError> {
-        let looked = self.look_and_say(keeper).await;
+    async fn look(&self, store: &RolloutStore) -> Result<Seen, RoundError> {
+        let looked = self.look_and_say(store).await;
         if let Err(error) = &looked
-            && !matches!(error, RoundError::Keeper(StoreError::Client(_)))
+            && !matches!(error, RoundError::Store(StoreError::Client(_)))
         {
-            keeper.withdraw().await?;
+            store.withdraw().await?;
         }
         looked
     }
 
-    async fn look_and_say(&self, keeper: &Store) -> Result<Seen, RoundError> {
+    async fn look_and_say(&self, store: &RolloutStore) -> Result<Seen, RoundError> {
         let me = self.settings.node;
-        let mut seen = keeper.look().await?;
+        let mut seen = store.read_state().await?;
         let local = Local {
             will_move: !self.requested_moves(&seen).is_empty(),
             // Until the records are read, no VM may come here.
@@ -284,12 +284,12 @@ impl Rounds {
         let request = seen.request.as_ref().map(|(request, _)| request);
         let report = local.report(request, before.and_then(|report| report.abandoned.as_ref()))?;
         if before != Some(&report) {
-            keeper.say(&report).await?;
+            store.say(&report).await?;
             seen.reports.insert(me, report);
         }
         // Mark the node as online only now, so that its report is never older than that mark.
         if !seen.alive.contains(&me) {
-            keeper.appear().await?;
+            store.appear().await?;
         }
         Ok(seen)
     }
@@ -388,7 +388,7 @@ impl Rounds {
 
     async fn carry_out(
         &mut self,
-        keeper: &Store,
+        store: &RolloutStore,
         seen: &Seen,
         step: Step,
     ) -> Result<(), RoundError> {
@@ -401,11 +401,11 @@ impl Rounds {
             Step::Activate { version, again } => {
                 host::request(fetch, (rollout, &version, again), true)?;
             }
-            Step::Lock => keeper.lock().await?,
-            Step::Unlock => keeper.unlock().await?,
-            Step::Begin(upgrading) => keeper.begin(&upgrading, seen).await?,
-            Step::Commit { boot } => keeper.commit(&boot, seen).await?,
-            Step::End => keeper.end(seen).await?,
+            Step::Lock => store.lock().await?,
+            Step::Unlock => store.unlock().await?,
+            Step::Begin(upgrading) => store.begin(&upgrading, seen).await?,
+            Step::Commit { boot } => store.commit(&boot, seen).await?,
+            Step::End => store.end(seen).await?,
             Step::Switch { from, to } => {
                 patroni::switch(self.settings.patroni, &from, &to).await?;
             }
@@ -422,7 +422,7 @@ impl Rounds {
                 host::calm()?;
                 let report = seen.reports.get(&self.settings.node).cloned();
                 if let Some(report) = report {
-                    keeper
+                    store
                         .say(&NodeReport {
                             abandoned: Some(AbandonedUpgrade { request, why }),
                             ..report
@@ -435,13 +435,13 @@ impl Rounds {
     }
 
     /// Waits for a change in ZooKeeper, an operator's command, another request to move VMs, or the end of the period.
-    async fn wait(&mut self, keeper: &Store) {
+    async fn wait(&mut self, store: &RolloutStore) {
         tokio::select! {
-            () = keeper.changed() => if demand::is_large(&self.settings) {
+            () = store.changed() => if demand::is_large(&self.settings) {
                 sleep(COLLECT).await;
             },
             order = self.orders.recv() => if let Some(order) = order {
-                self.obey(keeper, order).await;
+                self.obey(store, order).await;
             },
             () = news::changed(&mut self.news) => {}
             () = sleep(self.period) => {}

@@ -14,32 +14,32 @@ use trilith_types::problem::Problem;
 use super::{Rounds, news};
 use crate::ceph::Hosts;
 use crate::commands::{CommandError, Detail, Order};
-use crate::keeper::{Store, StoreError};
+use crate::rollout_store::{RolloutStore, StoreError};
 use crate::{demand, host};
 
 impl Rounds {
-    pub(super) async fn obey(&mut self, keeper: &Store, order: Order) {
+    pub(super) async fn obey(&mut self, store: &RolloutStore, order: Order) {
         if demand::is_sparing(&self.settings) {
-            keeper.limit(false);
+            store.limit(false);
             demand::fulfil().await;
         }
         // The client may have disconnected.
         match order {
-            Order::Look(detail, answer) => _ = answer.send(self.show(keeper, detail).await),
+            Order::Look(detail, answer) => _ = answer.send(self.show(store, detail).await),
             Order::Shutdown(action, answer) => {
-                let reasons = self.shut_down(keeper, action, || !answer.is_closed()).await;
+                let reasons = self.shut_down(store, action, || !answer.is_closed()).await;
                 _ = answer.send(reasons);
             }
-            Order::Major(said, answer) => _ = answer.send(self.change_major(keeper, said).await),
+            Order::Major(said, answer) => _ = answer.send(self.change_major(store, said).await),
             Order::Say(said, speaker, answer) => {
-                _ = answer.send(self.change(keeper, &said, speaker).await);
+                _ = answer.send(self.change(store, &said, speaker).await);
             }
         }
     }
 
     /// Returns the present state for an operator, even if no rollout is requested.
-    async fn show(&mut self, keeper: &Store, detail: Detail) -> Result<View, String> {
-        let seen = keeper.look().await.map_err(|error| error.to_string())?;
+    async fn show(&mut self, store: &RolloutStore, detail: Detail) -> Result<View, String> {
+        let seen = store.read_state().await.map_err(|error| error.to_string())?;
         let ceph = self.ceph(Hosts::All, &seen).await;
         let (view, records) = (self.view(&seen, ceph), self.records());
         if detail.brief && !needs_vms(&view) {
@@ -53,17 +53,17 @@ impl Rounds {
     /// is read: then of two nodes that are asked at the same time, at least one knows of the other.
     async fn shut_down(
         &mut self,
-        keeper: &Store,
+        store: &RolloutStore,
         action: Action,
         is_awaited: impl Fn() -> bool,
     ) -> Result<Vec<Problem>, String> {
         self.will_stop = true;
-        let reported = self.look(keeper).await;
+        let reported = self.look(store).await;
         // The next round withdraws the intent, unless the shutdown has begun.
         self.will_stop = false;
         reported.map_err(|error| error.to_string())?;
         let reasons =
-            outage::against(&self.show(keeper, Detail::default()).await?, self.settings.node);
+            outage::against(&self.show(store, Detail::default()).await?, self.settings.node);
         // After its time limit, the operator has got a refusal.
         if reasons.is_empty() && is_awaited() {
             host::shut_down(action).map_err(|error| error.to_string())?;
@@ -73,27 +73,27 @@ impl Rounds {
 
     async fn change(
         &mut self,
-        keeper: &Store,
+        store: &RolloutStore,
         said: &Command,
         speaker: Operator,
     ) -> Result<Request, CommandError> {
-        let seen = keeper.look().await?;
+        let seen = store.read_state().await?;
         let who = speaker.who.clone();
         let request = command(&self.view(&seen, None), said, speaker).map_err(refused)?;
-        keeper.request(&request, &seen).await?;
+        store.request(&request, &seen).await?;
         info!(operator = who, "{who}: {said}");
         Ok(request)
     }
 
     async fn change_major(
         &mut self,
-        keeper: &Store,
+        store: &RolloutStore,
         said: OperatorCommand<majors::command::Command>,
     ) -> Result<Majors, CommandError> {
         let OperatorCommand { command, who } = said;
-        let seen = keeper.look().await?;
+        let seen = store.read_state().await?;
         let majors = majors::command::command(&self.view(&seen, None), command).map_err(refused)?;
-        keeper.majors(&majors, &seen).await?;
+        store.majors(&majors, &seen).await?;
         info!(operator = who, "{who}: {command}");
         Ok(majors)
     }

@@ -1,9 +1,10 @@
-//! The state of the rollout in ZooKeeper: the request, the node upgrade in progress (`turn`), the rollout lock, the
-//! report of every node, and an ephemeral entry for every node that is online.
+//! The state of the rollout in ZooKeeper: the request, the node upgrade in progress (`turn`), the
+//! rollout lock, the report of every node, and an ephemeral entry for every node that is online.
 //!
-//! The access lists permit only the account of the agents. ZooKeeper identifies an account by its password, so both the
-//! new and the former account have access while the password is replaced (`trilith cluster rotate`). Each write names
-//! the version of the data that its decision is based on, so ZooKeeper rejects it if the data has changed.
+//! The access lists permit only the account of the agents. ZooKeeper identifies an account by its
+//! password, so both the new and the former account have access while the password is replaced
+//! (`trilith cluster rotate`). Each write names the version of the data that its decision is based
+//! on, so ZooKeeper rejects it if the data has changed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,7 +22,8 @@ use trilith_types::names::NodeId;
 use trilith_zookeeper::{ANY, Access, Cache, Change, Options, Session, acl, data as bytes};
 use zookeeper_client::Error;
 
-/// The session timeout. After it, the other nodes see this node as silent, and its lock is released.
+/// The session timeout. After it, the other nodes see this node as silent, and its lock is
+/// released.
 const SESSION: Duration = Duration::from_secs(10);
 
 /// Why ZooKeeper could not be read or written.
@@ -41,14 +43,15 @@ pub(crate) enum StoreError {
     Changed,
 }
 
-/// A ZooKeeper session.
-pub(crate) struct Store {
+/// A ZooKeeper session that reads and changes the state of the rollout.
+pub(crate) struct RolloutStore {
     client: trilith_zookeeper::Store,
     me: NodeId,
     access: Vec<Access>,
-    /// A copy of the tree, from the first look on. Without it, each node would read the reports of all nodes in each round.
+    /// A copy of the tree, from the first read on. Without it, each node would read the reports of
+    /// all nodes in each round.
     cache: Mutex<Option<Cache>>,
-    /// Whether a look leaves out the other nodes.
+    /// Whether [`Self::read_state`] leaves out the other nodes.
     is_part: AtomicBool,
 }
 
@@ -72,7 +75,7 @@ impl Seen {
     }
 }
 
-impl Store {
+impl RolloutStore {
     /// Connects, and creates the folders of the rollout.
     pub(crate) async fn connect(settings: &Settings) -> Result<Self, StoreError> {
         let passwords = std::iter::once(&settings.password).chain(&settings.former);
@@ -81,26 +84,27 @@ impl Store {
         let servers = settings.zookeeper.clone();
         let options = Options { servers, certificates: SECRETS.into(), accounts, session: SESSION };
         let client = trilith_zookeeper::Store::connect(&options).await?;
-        let (cache, is_part) = (Mutex::new(None), AtomicBool::new(false));
-        let keeper = Self { client, me: settings.node, access, cache, is_part };
-        keeper.found().await?;
-        // Each node does this while there are two accounts: the last node to get its new bundle may have created
-        // entries that only the former account can access.
+        let cache = Mutex::new(None);
+        let is_part = AtomicBool::new(false);
+        let store = Self { client, me: settings.node, access, cache, is_part };
+        store.create_folders().await?;
+        // Each node does this while there are two accounts: the last node to get its new bundle may
+        // have created entries that only the former account can access.
         let seat = settings.nodes.get(&settings.node);
         if settings.former.is_some() || seat.is_some_and(|seat| seat.coordinator) {
-            keeper.own().await?;
+            store.update_access().await?;
         }
-        Ok(keeper)
+        Ok(store)
     }
 
     /// Sets the access list of new entries on all existing ones.
-    async fn own(&self) -> Result<(), StoreError> {
+    async fn update_access(&self) -> Result<(), StoreError> {
         // Only the folder itself, because it may contain other trees in the future.
         let above = TREE.rsplit_once('/').map_or(TREE, |(above, _)| above);
-        self.own_all(&[above.to_owned()]).await?;
+        self.update_access_of(&[above.to_owned()]).await?;
         let mut level = vec![TREE.to_owned()];
         while !level.is_empty() {
-            for folder in self.own_all(&std::mem::take(&mut level)).await? {
+            for folder in self.update_access_of(&std::mem::take(&mut level)).await? {
                 let names = match self.session().names(&folder).await {
                     // The entry was removed in the meantime.
                     Err(Error::NoNode) => Vec::new(),
@@ -113,8 +117,9 @@ impl Store {
     }
 
     /// Sets the access list of these entries, and returns those that have others below them.
-    async fn own_all(&self, paths: &[String]) -> Result<Vec<String>, StoreError> {
-        let (wanted, mut folders) = (acl(&self.access), Vec::new());
+    async fn update_access_of(&self, paths: &[String]) -> Result<Vec<String>, StoreError> {
+        let wanted = acl(&self.access);
+        let mut folders = Vec::new();
         for (path, found) in paths.iter().zip(self.client.access_lists(paths).await?) {
             let Some((now, stat)) = found else { continue };
             if now != wanted {
@@ -125,7 +130,7 @@ impl Store {
         Ok(folders)
     }
 
-    async fn found(&self) -> Result<(), StoreError> {
+    async fn create_folders(&self) -> Result<(), StoreError> {
         for folder in ["nodes", "alive"] {
             self.session().create_folder(&format!("{TREE}/{folder}"), &self.access).await?;
         }
@@ -151,8 +156,8 @@ impl Store {
         absent_or(self.session().write(Change::Delete { path, version }).await)
     }
 
-    /// Releases the lock and marks this node as offline, because it cannot report its state. Otherwise both entries
-    /// would last as long as the session.
+    /// Releases the lock and marks this node as offline, because it cannot report its state.
+    /// Otherwise both entries would last as long as the session.
     pub(crate) async fn withdraw(&self) -> Result<(), StoreError> {
         let lock = match self.holder().await {
             Ok(lock) => lock,
@@ -170,22 +175,22 @@ impl Store {
         self.client.session()
     }
 
-    /// Waits until the state has changed since the last look, or the session is over. Cancel-safe.
+    /// Waits until the state has changed since the last read, or the session is over. Cancel-safe.
     pub(crate) async fn changed(&self) {
         match &mut *self.cache.lock().await {
-            // The next look reports the error.
+            // The next read reports the error.
             Some(cache) => _ = cache.changed().await,
             None => std::future::pending().await,
         }
     }
 
-    /// Chooses whether the following looks leave out the other nodes.
+    /// Chooses whether the following reads leave out the other nodes.
     pub(crate) fn limit(&self, is_part: bool) {
         self.is_part.store(is_part, Ordering::Relaxed);
     }
 
     /// Reads the state. A report that cannot be parsed is ignored.
-    pub(crate) async fn look(&self) -> Result<Seen, StoreError> {
+    pub(crate) async fn read_state(&self) -> Result<Seen, StoreError> {
         let mut kept = self.cache.lock().await;
         let is_part = self.is_part.load(Ordering::Relaxed);
         let paths = if is_part { part::paths(self.me) } else { BTreeSet::from([TREE.to_owned()]) };
@@ -278,7 +283,8 @@ impl Store {
         Ok(self.remove(format!("{TREE}/lock"), ANY).await?)
     }
 
-    /// Begins the upgrade of a node, if no other is in progress and the request for the rollout is unchanged.
+    /// Begins the upgrade of a node, if no other is in progress and the request for the rollout is
+    /// unchanged.
     pub(crate) async fn begin(
         &self,
         upgrading: &NodeUpgrade,
@@ -287,13 +293,14 @@ impl Store {
         self.if_same_request(seen, self.create(format!("{TREE}/turn"), upgrading)).await
     }
 
-    /// Records that this node activates the release in this boot, if its upgrade and the request for the rollout are
-    /// unchanged. So a pause that was requested in the meantime takes effect.
+    /// Records that this node activates the release in this boot, if its upgrade and the request
+    /// for the rollout are unchanged. So a pause that was requested in the meantime takes effect.
     pub(crate) async fn commit(&self, boot: &str, seen: &Seen) -> Result<(), StoreError> {
         let (upgrading, version) = seen.upgrading.clone().ok_or(StoreError::Changed)?;
         let upgrading =
             NodeUpgrade { phase: Phase::Activated { boot: boot.to_owned() }, ..upgrading };
-        let (path, data) = (format!("{TREE}/turn"), bytes(&upgrading));
+        let path = format!("{TREE}/turn");
+        let data = bytes(&upgrading);
         self.if_same_request(seen, Change::Replace { path, data, version }).await
     }
 
@@ -331,9 +338,10 @@ fn report_path(node: NodeId) -> String {
 
 /// Permits everything to these accounts and nothing to others.
 fn owners(accounts: &[(String, String)]) -> Vec<Access> {
-    let owner = |(name, password): &(String, String)| {
-        let (name, password) = (name.clone(), password.clone());
-        Access::Account { name, password, write: true }
+    let owner = |(name, password): &(String, String)| Access::Account {
+        name: name.clone(),
+        password: password.clone(),
+        write: true,
     };
     accounts.iter().map(owner).collect()
 }
@@ -349,7 +357,8 @@ fn absent_or(removed: Result<(), Error>) -> Result<(), Error> {
     }
 }
 
-/// Maps the errors of an outdated write to [`StoreError::Changed`], so that the state is read again.
+/// Maps the errors of an outdated write to [`StoreError::Changed`], so that the state is read
+/// again.
 fn refused(done: Result<(), Error>) -> Result<(), StoreError> {
     match done {
         Err(Error::BadVersion | Error::NodeExists | Error::NoNode | Error::RuntimeInconsistent) => {
