@@ -1,5 +1,6 @@
-//! The endpoints of the API. Each is declared once, with its method, path, role and types. The router of the server, the
-//! check of roles, the OpenAPI document and the calls of clients follow from that.
+//! The endpoints of the API. Each is declared once, with its method, path, role and types. The
+//! router of the server, the check of roles, the OpenAPI document and the calls of clients follow
+//! from that.
 //!
 //! An endpoint has the name of its `operationId`. As a function, the name makes a [`Call`]; as a type, it implements
 //! [`Declaration`].

@@ -1,8 +1,9 @@
 //! Decides which time a node uses, from its own clock, the coordinators' clocks and the time servers.
 //!
-//! chrony corrects only small errors, because it can follow a single source. Larger steps are decided here. Each clock is
-//! given as its *base*: the time that it would have shown at the boot of this node. A base stays the same while time passes,
-//! so a change of it is a step. All values are seconds; times count from 1970-01-01 UTC.
+//! chrony corrects only small errors, because it can follow a single source. Larger steps are
+//! decided here. Each clock is given as its *base*: the time that it would have shown at the boot
+//! of this node. A base stays the same while time passes, so a change of it is a step. All values
+//! are seconds; times count from 1970-01-01 UTC.
 
 use serde::{Deserialize, Serialize};
 use trilith_node::render::chrony::TOLERANCE;
@@ -110,7 +111,8 @@ pub fn agree(one: i64, other: i64) -> bool {
     one.abs_diff(other) <= TOLERANCE
 }
 
-/// The pause before the next requests to the time servers, after their last answers. `age`: the running time of the service.
+/// The pause before the next requests to the time servers, after their last answers. `age`: the
+/// running time of the service.
 pub fn poll(servers: &[Option<i64>], age: i64) -> u64 {
     // The long pause is chrony's shortest interval.
     if age < START && servers.iter().all(Option::is_none) { 4 } else { 64 }
@@ -197,7 +199,8 @@ impl Clock {
     fn choose(&self, readings: &Readings) -> i64 {
         let others = readings.votes(None);
         let majority = shared(&others, readings.voters());
-        // One time server sets the time once. Later it can only keep it, unless the coordinators have stayed with another.
+        // One time server sets the time once. Later it can only keep it, unless the coordinators
+        // have stayed with another.
         let served = readings.served().filter(|(base, servers)| {
             let is_outvoted = |met| majority.is_some() && readings.uptime > met + FOLLOW;
             *servers > 1 || self.met.is_none_or(|met| agree(*base, self.base) && !is_outvoted(met))

@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 use trilith_config::secrets::Secret;
 use trilith_types::names::NodeId;
 
-/// Path of a node's API for its configuration, for operators with an admin certificate: `GET` returns [`Configuration`],
-/// `POST` takes an [`Offer`].
+/// Path of a node's API for its configuration, for operators with an admin certificate: `GET`
+/// returns [`Configuration`], `POST` takes an [`Offer`].
 pub const PATH: &str = "/v1/configuration";
 /// Path to keep an offered bundle. `POST` takes a [`Keep`].
 pub const KEEP: &str = "/v1/configuration/keep";

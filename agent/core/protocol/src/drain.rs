@@ -2,8 +2,8 @@
 //! (`trilith-drain`) reports, and the choice of the VM that moves next.
 //!
 //! There are two reasons for a move: the node restarts in a rollout, or a person has requested it
-//! (`trilith_cluster::vms::moves`). One request file serves both, and the rollout has priority: while any node prepares its
-//! restart, only its VMs move.
+//! (`trilith_cluster::vms::moves`). One request file serves both, and the rollout has priority:
+//! while any node prepares its restart, only its VMs move.
 //!
 //! The request file exists as long as VMs should leave the node. `trilith-drain` looks at the VMs that run on the node
 //! before each step, so either program can stop at any time: a VM is always complete on one of two nodes, and the next
@@ -19,8 +19,8 @@ use utoipa::ToSchema;
 pub mod convergence; // brings the migration of a busy VM to an end
 pub mod relay; // live migration by a coordinator
 
-/// The request, in YAML. It lies in the runtime directory of the rollout's unit: systemd removes it when `trilith-controller`
-/// ends, and `trilith-controller` writes it again after its start.
+/// The request, in YAML. It lies in the runtime directory of the rollout's unit: systemd removes it
+/// when `trilith-controller` ends, and `trilith-controller` writes it again after its start.
 pub const REQUEST: &str = "/run/trilith-controller/drain.yaml";
 /// The state of the drain, in YAML.
 pub const STATE: &str = "/run/trilith-drain/state.yaml";
@@ -50,8 +50,9 @@ impl Orders {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Request {
-    /// The number of the rollout that restarts this node. The first failure ends its moves; the next rollout tries again.
-    /// `None`: people have requested the moves. A failure then ends only the move of that VM.
+    /// The number of the rollout that restarts this node. The first failure ends its moves; the
+    /// next rollout tries again. `None`: people have requested the moves. A failure then ends only
+    /// the move of that VM.
     #[serde(rename = "wave", default, skip_serializing_if = "Option::is_none")]
     pub rollout: Option<u64>,
     /// The moves, in this order.

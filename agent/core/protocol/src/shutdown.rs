@@ -34,7 +34,8 @@ pub struct Advice {
     pub moving: usize,
     /// Whether a record says that it may run a VM. If it fell silent now, it could be fenced.
     pub is_awaited: bool,
-    /// The other nodes that are shutting down and still have VMs: with their number, and the progress of their moves in per cent.
+    /// The other nodes that are shutting down and still have VMs: with their number, and the
+    /// progress of their moves in per cent.
     pub busy: BTreeMap<NodeName, (usize, u64)>,
     /// Whether one of these nodes is copying a VM. The per cents of a busy VM repeat, so they cannot show all progress.
     #[serde(default)]
@@ -48,7 +49,8 @@ pub struct Advice {
 /// The seconds that a guest with the default time has while it writes. One that ignores the request may write for ever.
 pub const WHILE_WRITING: u64 = 30 * 60;
 
-/// The writes of a guest that was asked to shut down. Times are seconds since the first request, which counts as a write.
+/// The writes of a guest that was asked to shut down. Times are seconds since the first request,
+/// which counts as a write.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Writes {
     count: Option<u64>,

@@ -30,8 +30,8 @@ pub enum Command {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pool: Option<String>,
     },
-    /// Create a volume with the content of another one at its snapshot [`volumes::SNAPSHOT`], and extend it to its size.
-    /// If the volume exists, only extend it.
+    /// Create a volume with the content of another one at its snapshot [`volumes::SNAPSHOT`], and
+    /// extend it to its size. If the volume exists, only extend it.
     Clone {
         /// The name of the other volume.
         from: String,
@@ -81,8 +81,8 @@ pub enum Command {
         /// Its new content, in the same form.
         data: String,
     },
-    /// Copy the data of a volume that does not change into a new one of its size. Holes stay holes. It continues after an
-    /// interruption, and never writes again after its end.
+    /// Copy the data of a volume that does not change into a new one of its size. Holes stay holes.
+    /// It continues after an interruption, and never writes again after its end.
     Transfer {
         /// The name of the other volume.
         from: String,
@@ -126,8 +126,9 @@ pub enum Command {
         /// Its new name.
         volume: String,
     },
-    /// Remove a volume. It is an error if it is open, and none if it does not exist. If snapshots of VMs have an attached
-    /// volume, it stays as [`volumes::DELETED`] until the last of them is removed.
+    /// Remove a volume. It is an error if it is open, and none if it does not exist. If snapshots
+    /// of VMs have an attached volume, it stays as [`volumes::DELETED`] until the last of them is
+    /// removed.
     Remove {
         /// Its name.
         volume: String,

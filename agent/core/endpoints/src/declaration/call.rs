@@ -8,7 +8,8 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use crate::content::Content;
 use crate::{Declaration, Endpoint, Method};
 
-/// The characters that are escaped in a parameter. The others mean nothing in a segment of a path or in a query (RFC 3986).
+/// The characters that are escaped in a parameter. The others mean nothing in a segment of a path
+/// or in a query (RFC 3986).
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
     .remove(b'.')

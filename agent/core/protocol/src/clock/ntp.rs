@@ -1,8 +1,9 @@
 //! The messages of NTP (RFC 5905), for a client and for a server.
 //!
-//! The stratum, the leap indicator and the dispersion are constants and not measured: an answer claims a synchronised clock even
-//! if the node's chrony has no source, and announces no leap second. The real values are not available, because `adjtimex` needs
-//! `unsafe`, and chrony accepts commands only on its privileged socket.
+//! The stratum, the leap indicator and the dispersion are constants and not measured: an answer
+//! claims a synchronised clock even if the node's chrony has no source, and announces no leap
+//! second. The real values are not available, because `adjtimex` needs `unsafe`, and chrony accepts
+//! commands only on its privileged socket.
 
 use std::time::Duration;
 

@@ -16,8 +16,9 @@ pub(super) const TWO: &str = "\
 ceph: {pool: {size: 2}}
 ";
 
-/// Whether these are two servers with two disks for Ceph each, all of one kind and of about one size. Each disk gets all data,
-/// and CRUSH may fail to choose one that is much smaller than the others.
+/// Whether these are two servers with two disks for Ceph each, all of one kind and of about one
+/// size. Each disk gets all data, and CRUSH may fail to choose one that is much smaller than the
+/// others.
 pub(super) fn fit_four(servers: &[&Found]) -> bool {
     let disks = |it: &&Found| Disks::new(&it.server.disks).for_ceph(&it.server.late_drivers);
     let each: Vec<_> = servers.iter().map(disks).collect();

@@ -115,7 +115,8 @@ pub fn planned(server: &Server, node: &Node) -> Vec<String> {
     physical(server).iter().filter_map(text).collect()
 }
 
-/// The effect of the rules for the system disk, its mirror and `/var`. `None`: none matches, or the disk is simply used.
+/// The effect of the rules for the system disk, its mirror and `/var`. `None`: none matches, or the
+/// disk is simply used.
 fn for_system(node: &Node, disk: &Physical<'_, Disk>, about: &Candidate) -> Option<String> {
     let rules = [
         ("system_disk", &node.system_disk),

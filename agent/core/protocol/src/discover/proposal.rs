@@ -82,7 +82,8 @@ pub fn propose(text: &str, config: &Config, found: &[Found]) -> Option<Proposal>
     Some(Proposal { text: with_copies(text, config, found), names, added })
 }
 
-/// Replaces the four copies of the template if the servers lack the disks for them. A file with a real node keeps its pools.
+/// Replaces the four copies of the template if the servers lack the disks for them. A file with a
+/// real node keeps its pools.
 fn with_copies(text: String, config: &Config, found: &[Found]) -> String {
     let small = witness(config, found).map(|(_, it)| it);
     let servers: Vec<&Found> = found.iter().filter(|it| Some(*it) != small).collect();
@@ -94,8 +95,8 @@ fn with_copies(text: String, config: &Config, found: &[Found]) -> String {
     }
 }
 
-/// The witness of the template, and the new server with the least memory. `None`: there are not enough servers for all nodes
-/// of the template.
+/// The witness of the template, and the new server with the least memory. `None`: there are not
+/// enough servers for all nodes of the template.
 fn witness<'a>(config: &'a Config, found: &'a [Found]) -> Option<(&'a Node, &'a Found)> {
     let examples: Vec<&Node> = config.nodes.values().filter(|node| is_example(node)).collect();
     let new: Vec<&Found> = found.iter().filter(|it| it.server.nodes(config).is_empty()).collect();

@@ -1,8 +1,9 @@
 //! Brings the live migration of a busy VM to an end.
 //!
-//! QEMU copies all memory once, and then again and again the pages that have changed. It pauses the VM when it can copy the
-//! rest within the permitted pause. If the rest does not shrink, QEMU slows the CPUs down (auto-converge), and
-//! [`Convergence`] doubles the pause. The total time has no limit.
+//! QEMU copies all memory once, and then again and again the pages that have changed. It pauses the
+//! VM when it can copy the rest within the permitted pause. If the rest does not shrink, QEMU slows
+//! the CPUs down (auto-converge), and [`Convergence`] doubles the pause. The total time has no
+//! limit.
 
 /// QEMU's default for the permitted pause, in milliseconds.
 const FIRST_PAUSE: u64 = 300;
@@ -109,8 +110,8 @@ impl Convergence {
 mod tests {
     use super::*;
 
-    /// Models QEMU in steps of 100 ms, on a link with 100 MiB/s. The guest rewrites `hot` of `memory` MiB at `writes` MiB/s.
-    /// Returns the permitted pause at the end, and the seconds.
+    /// Models QEMU in steps of 100 ms, on a link with 100 MiB/s. The guest rewrites `hot` of
+    /// `memory` MiB at `writes` MiB/s. Returns the permitted pause at the end, and the seconds.
     fn migrate(memory: u64, hot: u64, writes: u64, steady: bool) -> (Result<u64, Hopeless>, u64) {
         let mut sample = Sample { remaining: memory << 20, ..Sample::default() };
         let (mut course, mut pause, mut dirty, mut passes) =

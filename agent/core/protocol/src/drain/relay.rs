@@ -1,9 +1,9 @@
 //! Live migration by a coordinator, for a node whose certificate opens no other libvirt.
 //!
-//! The drain program of the node asks its controller. That one asks the agent of a coordinator, which knows the node by its
-//! certificate and passes the request on to its own controller. The coordinator is then a client of libvirt on both nodes.
-//! The memory of the VM still goes directly from QEMU to QEMU. On a node that needs no coordinator, its own controller is
-//! the client.
+//! The drain program of the node asks its controller. That one asks the agent of a coordinator,
+//! which knows the node by its certificate and passes the request on to its own controller. The
+//! coordinator is then a client of libvirt on both nodes. The memory of the VM still goes directly
+//! from QEMU to QEMU. On a node that needs no coordinator, its own controller is the client.
 
 use serde::{Deserialize, Serialize};
 use trilith_node::render::rollout::settings::{NodeEntry, Settings};
@@ -38,8 +38,9 @@ pub enum Outcome {
     Interrupted(String),
 }
 
-/// The coordinators that this node asks to migrate a VM, in this order; none if it needs none. The new node is first if it is
-/// a coordinator, because then the migration depends on no third node. Otherwise the nodes begin with different ones.
+/// The coordinators that this node asks to migrate a VM, in this order; none if it needs none. The
+/// new node is first if it is a coordinator, because then the migration depends on no third node.
+/// Otherwise the nodes begin with different ones.
 pub fn coordinators<'a>(settings: &'a Settings, to: &NodeName) -> Vec<&'a NodeName> {
     if settings.relays { ordered(settings.node, settings.nodes.values(), to) } else { Vec::new() }
 }

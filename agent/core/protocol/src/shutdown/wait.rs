@@ -11,8 +11,8 @@ pub const SILENCE: u64 = 20;
 pub const IDLE: u64 = 30;
 /// The time for which a move may show no progress.
 pub const STALLED: u64 = 600;
-/// The time for the last changes of records, and for the other nodes of a site to begin their shutdown. libvirt can delay
-/// that by five seconds.
+/// The time for the last changes of records, and for the other nodes of a site to begin their
+/// shutdown. libvirt can delay that by five seconds.
 pub const MOMENT: u64 = 20;
 
 /// The memory of one wait.

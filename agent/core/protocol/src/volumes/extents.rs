@@ -1,7 +1,7 @@
 //! A file without its holes, as a stream between `trilith`, the API and `trilith-rbd`.
 //!
-//! Each extent is its position and its length, as big-endian numbers of eight bytes, and then its data. The last extent is
-//! empty, and its position is the size of the file.
+//! Each extent is its position and its length, as big-endian numbers of eight bytes, and then its
+//! data. The last extent is empty, and its position is the size of the file.
 
 use std::ops::Range;
 

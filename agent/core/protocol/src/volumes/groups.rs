@@ -20,7 +20,8 @@ pub enum GroupCommand {
         /// Its volumes.
         members: Vec<String>,
     },
-    /// Like [`GroupCommand::Rollback`], for only some volumes of the snapshot. Ceph cannot do that, so this copies their data.
+    /// Like [`GroupCommand::Rollback`], for only some volumes of the snapshot. Ceph cannot do that,
+    /// so this copies their data.
     Restore {
         /// Its name.
         snapshot: String,

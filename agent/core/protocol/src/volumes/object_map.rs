@@ -16,8 +16,8 @@ pub struct ObjectMap {
 }
 
 impl ObjectMap {
-    /// Parses a stored map; `None`: it has another form. Its header has a length, two versions, another length and the number
-    /// of objects. Checksums follow the states.
+    /// Parses a stored map; `None`: it has another form. Its header has a length, two versions,
+    /// another length and the number of objects. Checksums follow the states.
     pub fn parse(data: &[u8]) -> Option<Self> {
         let (header, rest) = data.split_first_chunk::<18>()?;
         let count = header.strip_prefix(&[14, 0, 0, 0, 1, 1, 8, 0, 0, 0])?;

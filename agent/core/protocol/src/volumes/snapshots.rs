@@ -101,7 +101,8 @@ impl Snapshot {
 /// The number of hexadecimal digits in the ID of a job, and at the end of the name of a snapshot.
 pub const DIGITS: usize = 16;
 
-/// The beginning of the names of the snapshots for replication, and their [`target`]. No other target can have this name.
+/// The beginning of the names of the snapshots for replication, and their [`target`]. No other
+/// target can have this name.
 pub const REPLICA: &str = "replica.";
 
 /// The target in the name of a snapshot; `None`: it is no snapshot of a backup or a replica.

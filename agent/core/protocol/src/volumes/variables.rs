@@ -1,7 +1,7 @@
 //! Adds Microsoft's newer certificates to the volume with the UEFI variables of a VM.
 //!
-//! The format is that of EDK II on all architectures (`MdeModulePkg/Include/Guid/VariableFormat.h`). A guest can write any
-//! bytes there.
+//! The format is that of EDK II on all architectures
+//! (`MdeModulePkg/Include/Guid/VariableFormat.h`). A guest can write any bytes there.
 
 use trilith_types::microsoft::{KEK_2023, OPTION_ROM_2023, UEFI_2023, WINDOWS_2023};
 use x509_parser::pem::parse_x509_pem;
