@@ -1,7 +1,8 @@
-//! Finds the nodes that can get the VMs of a node before its restart. [`rollout`] chooses among them.
+//! Finds the nodes that can get the VMs of a node before its restart. [`rollout`] chooses among
+//! them.
 //!
-//! Only the plan of the node that restarts is carried out, so other nodes may compute another one: with older records, or
-//! with another release.
+//! Only the plan of the node that restarts is carried out, so other nodes may compute another one:
+//! with older records, or with another release.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +25,9 @@ pub(super) fn vms(
         match &report.parts.hosting {
             Some(own) if own.vms.is_empty() => _ = all.insert(id, Vms::default()),
             Some(own) => _ = sources.insert(id, own),
-            None => all.extend(report.parts.vms.map(|running| (id, untold(running)))),
+            None => {
+                all.extend(report.parts.vms.map(|running| (id, with_unknown_memory(running))));
+            }
         }
     }
     let (request, labels, devices) = (view.request.as_ref(), BTreeMap::new(), BTreeSet::new());
@@ -53,9 +56,10 @@ pub(super) fn vms(
     all
 }
 
-/// The VMs of a node whose older release reports only their number: none of them can be moved automatically.
-fn untold(running: u32) -> Vms {
-    let why = "the release on this node does not report its VMs: move them by hand";
+/// The VMs of a node that cannot determine its memory. Its report then has only their number, so
+/// none of them can be moved automatically.
+fn with_unknown_memory(running: u32) -> Vms {
+    let why = "the memory of this node is unknown: move them by hand";
     let stuck = (running > 0).then(|| (format!("each of {running} VMs"), why.to_owned()));
     Vms { running, stuck: stuck.into_iter().collect(), ..Vms::default() }
 }
