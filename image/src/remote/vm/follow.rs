@@ -15,6 +15,8 @@ use crate::remote::poll::read;
 
 /// Time in seconds for which the API holds back an answer without news.
 const HELD: u64 = 2;
+/// An answer that takes longer than this has waited for the cluster to return.
+const INTERRUPTED: Duration = Duration::from_secs(20);
 /// Pause before a VM that the API does not have is taken for deleted: a node learns of a new VM a moment later.
 const LEARNS: Duration = Duration::from_millis(500);
 /// Time limit for a state that only ends with another attempt of the cluster. After a crash, this takes half a minute.
@@ -50,37 +52,42 @@ pub(super) fn follow(api: &mut Api, vms: Vec<VmView>, goal: Goal) -> Result<Outc
     let progress = Progress::start();
     let mut outcome = Outcome::default();
     let mut waiting: VecDeque<_> = vms.into_iter().map(|vm| (vm, Instant::now())).collect();
-    while let Some((vm, since)) = waiting.pop_front() {
-        match limit(&vm, goal) {
+    while let Some((vm, mut since)) = waiting.pop_front() {
+        if limit(&vm, goal).is_none() {
+            // The others may have waited for this one, as in the queue of starts.
+            for (_, since) in waiting.iter_mut().filter(|(it, _)| it.problem.is_none()) {
+                *since = Instant::now();
+            }
+            outcome.vms.push(vm);
+            continue;
+        }
+        let asked = Instant::now();
+        let answer = news(api, &vm, goal)?;
+        if asked.elapsed() > INTERRUPTED {
+            // A cluster that could not answer could not work on the VMs either.
+            since = Instant::now();
+            for (_, since) in &mut waiting {
+                *since = Instant::now();
+            }
+        }
+        match answer {
+            Some(new) if text::progress(&new) != text::progress(&vm) => {
+                progress.step(&text::progress(&new));
+                waiting.push_back((new, Instant::now()));
+            }
+            Some(new) if limit(&new, goal).is_some_and(|limit| since.elapsed() > limit) => {
+                let state = text::progress(&new);
+                outcome.failed.push(format!("{state}; `trilith vm show {}` shows more", new.name));
+                outcome.vms.push(new);
+            }
+            Some(new) => waiting.push_back((new, since)),
             None => {
-                // The others may have waited for this one, as in the queue of starts.
-                for (_, since) in waiting.iter_mut().filter(|(it, _)| it.problem.is_none()) {
-                    *since = Instant::now();
+                progress.step(&format!("{}: deleted", vm.name));
+                if goal != Goal::Gone {
+                    outcome.failed.push(format!("{} was deleted", vm.name));
                 }
                 outcome.vms.push(vm);
             }
-            Some(_) => match news(api, &vm, goal)? {
-                Some(new) if text::progress(&new) != text::progress(&vm) => {
-                    progress.step(&text::progress(&new));
-                    waiting.push_back((new, Instant::now()));
-                }
-                // Only a new answer can end the wait: the last one may be from before a lost connection.
-                Some(new) if limit(&new, goal).is_some_and(|limit| since.elapsed() > limit) => {
-                    let state = text::progress(&new);
-                    outcome
-                        .failed
-                        .push(format!("{state}; `trilith vm show {}` shows more", new.name));
-                    outcome.vms.push(new);
-                }
-                Some(new) => waiting.push_back((new, since)),
-                None => {
-                    progress.step(&format!("{}: deleted", vm.name));
-                    if goal != Goal::Gone {
-                        outcome.failed.push(format!("{} was deleted", vm.name));
-                    }
-                    outcome.vms.push(vm);
-                }
-            },
         }
     }
     Ok(outcome)
