@@ -88,6 +88,11 @@ impl Door {
         Ok(Self { name: host.to_owned(), host: host.to_owned(), addresses, is_url: true })
     }
 
+    /// Replaces the addresses of the node.
+    pub(super) fn redirect_to(&mut self, address: IpAddr) {
+        self.addresses = vec![SocketAddr::new(address, PORT)];
+    }
+
     /// Whether an address, such as `https://n1.lab.example/v1/vms`, leads to this node.
     pub(super) fn is_at(&self, location: &str) -> bool {
         let url = Url::parse(location).ok();

@@ -1,5 +1,6 @@
 //! Finds the API of a cluster: by the cluster file, or by a stored login.
 
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
@@ -82,6 +83,13 @@ impl Api {
         let tls = agent::api_connector(&credential)?;
         let api = Self::prepare(doors(&cluster.config), tls, credential)?;
         Ok(Self { cluster: Some(cluster), ..api })
+    }
+
+    /// Uses this address instead of those that the cluster file has for the nodes.
+    pub(crate) fn redirect_to(&mut self, address: IpAddr) {
+        for door in &mut self.nodes {
+            door.redirect_to(address);
+        }
     }
 
     /// Prepares connections to a URL, for requests that need no identity.

@@ -10,14 +10,12 @@ use trilith_protocol::configuration::PATH;
 use trilith_types::names::NodeId;
 
 use super::Way;
-use crate::exit;
 use crate::remote::node::agent::Refusal;
 
 /// The most nodes that are asked for one version. Each node that this computer cannot reach costs a timeout.
 const MOST_ASKED: usize = 3;
 
-/// Fails if a node is too old. For a version whose nodes cannot be asked, the API decides. If that does not answer either,
-/// there is only a note, because a node that is off, or that `--address` does not reach, would otherwise prevent every upgrade.
+/// Fails if a node is too old, or if that is unknown. The API answers for nodes that are off.
 pub(super) fn check(way: &Way<'_>, view: &View) -> Result<()> {
     let mut formats = BTreeMap::new();
     let mut reasons = Vec::new();
@@ -34,14 +32,14 @@ pub(super) fn check(way: &Way<'_>, view: &View) -> Result<()> {
     if unasked.is_empty() {
         return Ok(());
     }
-    match way.about() {
-        Ok(about) => oldest::check_unasked(unasked, &about.can)?,
-        Err(error) => exit::note(&format!(
-            "cannot check whether all nodes are new enough for a direct upgrade: {}{error:#}",
+    let about = way.about().with_context(|| {
+        format!(
+            "cannot check whether all nodes are new enough for a direct upgrade; switch on those \
+             that are off, or make the API reachable: {}the API",
             reasons.concat()
-        )),
-    }
-    Ok(())
+        )
+    })?;
+    Ok(oldest::check_unasked(unasked, &about.can)?)
 }
 
 /// The newest record format that the first of these nodes to answer knows.

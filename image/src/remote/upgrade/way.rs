@@ -152,7 +152,11 @@ impl<'a> Way<'a> {
 
     /// Asks the API what the cluster can do.
     pub(super) fn about(&self) -> Result<About> {
-        Api::new(self.cluster.clone(), self.operator.clone())?.get(&trilith_endpoints::about())
+        let mut api = Api::new(self.cluster.clone(), self.operator.clone())?;
+        if let Some(address) = self.address {
+            api.redirect_to(address);
+        }
+        api.get(&trilith_endpoints::about())
     }
 
     /// Connects to the agent of a node.

@@ -33,6 +33,18 @@ pub struct TooOld {
     pub nodes: Vec<NodeName>,
 }
 
+/// One of the nodes that cannot be asked has last run a release from which there is no direct upgrade.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "a node that does not answer ({}) has last run a release that is older than Trilith {RELEASE}: with the `trilith` of {RELEASE}, \
+     first upgrade it, or remove it from the cluster",
+    .nodes.iter().map(NodeName::as_str).collect::<Vec<_>>().join(" or ")
+)]
+pub struct AbsentAndTooOld {
+    /// The nodes that cannot be asked.
+    pub nodes: Vec<NodeName>,
+}
+
 /// Refuses the nodes whose newest record format shows that they are too old.
 pub fn check_nodes<'a>(
     formats: impl IntoIterator<Item = (&'a NodeName, u16)>,
@@ -69,10 +81,14 @@ pub fn check(view: &View, formats: &BTreeMap<Version, u16>) -> Result<(), TooOld
     }))
 }
 
-/// The nodes whose version is not in `formats`, because no node with that version has answered.
+/// The nodes whose version is unknown, or not in `formats` because no node with that version has
+/// answered. There are none once a node runs a newer release, whose rollout has checked them.
 pub fn unasked(view: &View, formats: &BTreeMap<Version, u16>) -> Vec<NodeName> {
+    if formats.values().any(|format| *format > FORMAT) {
+        return Vec::new();
+    }
     let is_unasked = |member: &&Member| {
-        member.report.as_ref().is_some_and(|report| !formats.contains_key(&report.running))
+        member.report.as_ref().is_none_or(|report| !formats.contains_key(&report.running))
     };
     view.nodes.values().filter(is_unasked).map(|member| member.name.clone()).collect()
 }
@@ -81,9 +97,9 @@ pub fn unasked(view: &View, formats: &BTreeMap<Version, u16>) -> Vec<NodeName> {
 ///
 /// # Errors
 /// A stored report is from an older release. The API does not tell whose it is, so the error names all of `nodes`.
-pub fn check_unasked(nodes: Vec<NodeName>, capabilities: &[String]) -> Result<(), TooOld> {
+pub fn check_unasked(nodes: Vec<NodeName>, capabilities: &[String]) -> Result<(), AbsentAndTooOld> {
     let are_new_enough = nodes.is_empty() || capabilities.iter().any(|it| it == CAPABILITY);
-    if are_new_enough { Ok(()) } else { Err(TooOld { nodes }) }
+    if are_new_enough { Ok(()) } else { Err(AbsentAndTooOld { nodes }) }
 }
 
 #[cfg(test)]
@@ -139,8 +155,14 @@ mod tests {
         let all_new = ["vms", "trash", "volumes", "timeouts", "copies"].map(str::to_owned);
         let nodes = unasked(&view, &formats);
         let refusal = check_unasked(nodes.clone(), &beside_old).unwrap_err().to_string();
-        assert!(refusal.starts_with("the release on n3 is older"), "{refusal}");
+        assert!(refusal.starts_with("a node that does not answer (n3 or n4) has"), "{refusal}");
         assert_eq!(check_unasked(nodes, &all_new), Ok(()));
+    }
+
+    #[test]
+    fn nodes_that_are_off_do_not_delay_later_upgrades() {
+        let formats = BTreeMap::from([(Version::number(2), NEWEST)]);
+        assert_eq!(unasked(&view(), &formats), Vec::<NodeName>::new());
     }
 
     #[test]
