@@ -150,7 +150,7 @@ pub fn check(text: &str) -> Checked {
 fn check_from(origin: Origin, text: &str) -> Checked {
     let mut checked = match document::parse(text) {
         Ok((tree, spots)) => check_tree(tree, spots, origin),
-        Err(refusal) => Checked { config: None, problems: vec![unreadable(refusal)] },
+        Err(refusal) => Checked { config: None, problems: vec![unreadable(&refusal)] },
     };
     if origin == Origin::Operator {
         document::report_lookalikes(text, &mut checked);
@@ -175,7 +175,7 @@ pub fn schema() -> schemars::Schema {
     schemars::schema_for!(RawFile)
 }
 
-fn unreadable(refusal: Refusal) -> Problem {
+fn unreadable(refusal: &Refusal) -> Problem {
     Problem {
         severity: Severity::Error,
         position: refusal.position,

@@ -28,7 +28,7 @@ impl Sheet {
     /// Parses a text, and resolves its merge keys.
     pub fn parse(text: &str) -> Result<Self, Vec<Problem>> {
         let (mut tree, spots) = document::parse(text).map_err(|refusal| {
-            let mut problem = unreadable(refusal);
+            let mut problem = unreadable(&refusal);
             for words in problem.help.iter_mut().chain([&mut problem.reason]) {
                 *words = words.replace("a cluster file", "this file");
             }
