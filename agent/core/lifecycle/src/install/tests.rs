@@ -1,7 +1,5 @@
 //! Golden plans.
 
-use std::assert_matches;
-
 use super::*;
 
 #[test]
@@ -10,6 +8,8 @@ fn golden_plans() {
 }
 
 mod whose {
+    use std::assert_matches;
+
     use crate::disks::Var;
     use crate::install::Desired;
     use crate::slots::Release;
