@@ -90,7 +90,15 @@ fn secrets_stay_and_give_bundles_that_the_nodes_accept() {
     let after = decrypted_secrets(folder);
     assert!(after != before, "the editions of the new bundles are not stored");
     let lost = lost_values(&before, &after).unwrap();
-    assert!(lost.iter().all(|path| path.contains("edition")), "{lost:?}");
+    assert!(lost.iter().all(|path| path.contains("edition") || is_renewed(path)), "{lost:?}");
+}
+
+/// Whether a value of the secrets file belongs to a certificate that is past half of its life.
+fn is_renewed(path: &str) -> bool {
+    let half_life: jiff::Timestamp = "2029-07-01T00:00:00Z".parse().unwrap();
+    let certificates =
+        ["/operator/", "/identity/", "/trilith-api", "/trilith-libvirt", "/trilith-patroni"];
+    jiff::Timestamp::now() > half_life && certificates.iter().any(|name| path.contains(name))
 }
 
 #[test]
