@@ -15,8 +15,8 @@ use crate::remote::poll::read;
 
 /// Time in seconds for which the API holds back an answer without news.
 const HELD: u64 = 2;
-/// An answer that takes longer than this has waited for the cluster to return.
-const INTERRUPTED: Duration = Duration::from_secs(20);
+/// Time in which a working cluster answers. Any further time does not count against a VM.
+const ANSWERED: Duration = Duration::from_secs(10);
 /// Pause before a VM that the API does not have is taken for deleted: a node learns of a new VM a moment later.
 const LEARNS: Duration = Duration::from_millis(500);
 /// Time limit for a state that only ends with another attempt of the cluster. After a crash, this takes half a minute.
@@ -63,12 +63,11 @@ pub(super) fn follow(api: &mut Api, vms: Vec<VmView>, goal: Goal) -> Result<Outc
         }
         let asked = Instant::now();
         let answer = news(api, &vm, goal)?;
-        if asked.elapsed() > INTERRUPTED {
-            // A cluster that could not answer could not work on the VMs either.
-            since = Instant::now();
-            for (_, since) in &mut waiting {
-                *since = Instant::now();
-            }
+        // A cluster that could not answer could not work on the VMs either.
+        let outage = asked.elapsed().saturating_sub(ANSWERED);
+        since += outage;
+        for (_, since) in &mut waiting {
+            *since += outage;
         }
         match answer {
             Some(new) if text::progress(&new) != text::progress(&vm) => {
