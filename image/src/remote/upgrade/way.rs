@@ -156,6 +156,8 @@ impl<'a> Way<'a> {
         if let Some(address) = self.address {
             api.redirect_to(address);
         }
+        // Without records, this fails, while the next answer would list every capability.
+        api.run(&trilith_endpoints::list_nodes())?;
         api.get(&trilith_endpoints::about())
     }
 
