@@ -35,8 +35,10 @@ const FOREIGN: [&str; 17] = [
 ];
 
 /// The last parts of the names of files and hosts.
-const ENDINGS: [&str; 12] =
-    ["age", "com", "internal", "json", "netboot", "pem", "png", "rs", "sh", "svg", "txt", "yaml"];
+const ENDINGS: [&str; 13] = [
+    "age", "com", "internal", "json", "netboot", "pem", "png", "rs", "sh", "svg", "tar", "txt",
+    "yaml",
+];
 
 /// The schemas of both kinds of files.
 struct Schemas {

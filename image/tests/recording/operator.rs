@@ -121,9 +121,9 @@ fn certificate_token_and_logins_name_their_holders() {
     assert_eq!(operators::who(&certificates[0]).unwrap().name, "admin:alice");
 
     let file = read(folder, "robot.pem");
-    let token = file.lines().next().unwrap();
+    let (token, authorities) = file.split_once('\n').unwrap();
     assert!(snapshot().tokens[&tokens::name(token).unwrap()].value.is(token));
-    assert!(Certificate::read_all(&file).unwrap().iter().all(|it| it.authority));
+    assert!(Certificate::read_all(authorities).unwrap().iter().all(|it| it.authority));
 
     let logins: Vec<Value> = serde_json::from_str(&trilith(folder, "login --list --json")).unwrap();
     let listed: Vec<_> =
