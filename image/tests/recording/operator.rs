@@ -117,7 +117,9 @@ fn signing_keys_are_shown_and_replaced() {
 fn certificate_token_and_logins_name_their_holders() {
     let unpacked = unpack("operator.tar");
     let folder = unpacked.path();
-    let certificates = Certificate::read_all(&read(folder, "operator.pem")).unwrap();
+    let file = read(folder, "operator.pem");
+    let (_key, chain) = file.split_once("-----END PRIVATE KEY-----").unwrap();
+    let certificates = Certificate::read_all(chain).unwrap();
     assert_eq!(operators::who(&certificates[0]).unwrap().name, "admin:alice");
 
     let file = read(folder, "robot.pem");
