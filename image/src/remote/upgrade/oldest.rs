@@ -32,6 +32,14 @@ pub(super) fn check(way: &Way<'_>, view: &View) -> Result<()> {
     if unasked.is_empty() {
         return Ok(());
     }
+    // A coordinator that has just started answers before it has reported its version.
+    let coordinators: Vec<NodeId> = way.cluster.config.coordinators.iter().copied().collect();
+    match first_format(way, &coordinators) {
+        Ok(format) if oldest::has_checked_all(format) => return Ok(()),
+        // A read-only certificate cannot ask for the format, and cannot begin a rollout either.
+        Err(error) if has_code(&error, StatusCode::FORBIDDEN) => return Ok(()),
+        Ok(_) | Err(_) => {}
+    }
     let about = way.about().with_context(|| {
         format!(
             "cannot check whether all nodes are new enough for a direct upgrade; switch on those \
@@ -56,11 +64,14 @@ fn first_format(way: &Way<'_>, nodes: &[NodeId]) -> Result<u16> {
 
 fn format_of(way: &Way<'_>, id: NodeId) -> Result<u16> {
     let node = way.cluster.config.node(id).context("it is not in the cluster file")?;
-    let is_unknown = |refusal: &Refusal| refusal.code == StatusCode::NOT_FOUND;
     match way.reach(node)?.get(PATH) {
         Ok(answer) => Ok(serde_json::from_slice::<Configuration>(&answer)?.format),
         // Release 0.1 does not know this path.
-        Err(error) if error.downcast_ref::<Refusal>().is_some_and(is_unknown) => Ok(0),
+        Err(error) if has_code(&error, StatusCode::NOT_FOUND) => Ok(0),
         Err(error) => Err(error),
     }
+}
+
+fn has_code(error: &anyhow::Error, code: StatusCode) -> bool {
+    error.downcast_ref::<Refusal>().is_some_and(|refusal| refusal.code == code)
 }

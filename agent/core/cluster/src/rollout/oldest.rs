@@ -81,10 +81,15 @@ pub fn check(view: &View, formats: &BTreeMap<Version, u16>) -> Result<(), TooOld
     }))
 }
 
+/// Whether a node with this format runs a newer release, whose rollout has checked all nodes.
+pub fn has_checked_all(format: u16) -> bool {
+    format > FORMAT
+}
+
 /// The nodes whose version is unknown, or not in `formats` because no node with that version has
-/// answered. There are none once a node runs a newer release, whose rollout has checked them.
+/// answered. There are none once a node [has checked all](has_checked_all).
 pub fn unasked(view: &View, formats: &BTreeMap<Version, u16>) -> Vec<NodeName> {
-    if formats.values().any(|format| *format > FORMAT) {
+    if formats.values().copied().any(has_checked_all) {
         return Vec::new();
     }
     let is_unasked = |member: &&Member| {
