@@ -8,8 +8,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use axum::{Extension, Router};
-use hyper::server::conn::http1;
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
 use rustls::pki_types::CertificateDer;
 use tokio::net::{TcpListener, TcpStream};
@@ -20,7 +19,7 @@ use tracing::{info, warn};
 use trilith_cluster::access::quotas::CONNECTIONS;
 use trilith_config::operators::{Operator, who};
 use trilith_config::secrets::certificate::Certificate;
-use trilith_http::listen::{AGAIN, BUSY_HANDSHAKE, HANDSHAKES, Handshakes, IDLE, bind};
+use trilith_http::listen::{AGAIN, BUSY_HANDSHAKE, HANDSHAKES, Handshakes, bind, http_server};
 
 use crate::access::Identity;
 use crate::quotas::Admission;
@@ -180,9 +179,7 @@ fn explain(error: &io::Error) -> String {
 /// Answers the requests of one connection until it ends.
 async fn serve(stream: TlsStream<TcpStream>, routes: Router, client: Client, presented: Presented) {
     let routes = routes.layer((Extension(client), Extension(presented)));
-    let talk = http1::Builder::new()
-        .timer(TokioTimer::new())
-        .header_read_timeout(IDLE)
+    let talk = http_server()
         .serve_connection(TokioIo::new(stream), TowerToHyperService::new(routes))
         .with_upgrades();
     // A broken connection is no error of this node; the client notices it.
