@@ -1,9 +1,11 @@
 //! Lists the files in an archive, such as an OVA or a Vagrant box, and chooses the disk among them.
 
-use std::fs;
+mod compressed; // zip and 7z
+mod tarball; // tar, also with sparse files
+
+use std::collections::BTreeSet;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use trilith_cluster::vms::image_file::{Kind, raw};
@@ -13,62 +15,22 @@ use super::vmdk::Descriptor;
 use crate::remote::image::part::{DAMAGED, Part, Scratch};
 use crate::remote::packed::decompressed;
 
-/// A file with its path in the archive.
+/// A file with its path in the archive. No file is created or opened at this path, so it cannot lead out of a folder.
 type Member = (PathBuf, Part);
 
-/// All regular files of an archive.
+/// All regular files of an archive. Of several with one path, the last one counts.
 pub(crate) fn members(part: &Part, format: &str, scratch: &Scratch) -> Result<Vec<Member>> {
-    let file = scratch.link(part)?;
-    if format == "tar"
-        && let Some(all) = in_place(&Part::whole(&file)?).context(DAMAGED)?
-    {
-        return Ok(all);
-    }
-    // None of these writes outside of its folder.
-    let (program, options): (_, &[&str]) = match format {
-        "tar" => ("tar", &["--no-same-owner", "-xf"]),
-        "zip" => ("unzip", &["-qo"]),
-        _ => ("bsdtar", &["--no-same-owner", "-xSf"]),
-    };
-    let root = scratch.path();
-    fs::create_dir(&root)?;
-    let done = Command::new(program).args(options).arg(file).current_dir(&root).output();
-    let done =
-        done.with_context(|| format!("the file is a {format} archive: install {program}"))?;
-    // unzip warns of the backslashes that Windows writes.
-    let is_done = done.status.success() || (program, done.status.code()) == ("unzip", Some(1));
-    let said = String::from_utf8_lossy(&done.stderr);
-    ensure!(is_done, "{DAMAGED}, or TMPDIR has no room: {}", said.trim());
-    let (mut all, mut left) = (Vec::new(), vec![root.clone()]);
-    while let Some(path) = left.pop() {
-        let metadata = path.symlink_metadata()?;
-        if metadata.is_file() {
-            all.push((path.strip_prefix(&root)?.to_owned(), Part::whole(&path)?));
-        } else if metadata.is_dir() {
-            fs::read_dir(&path)?.try_for_each(|entry| entry.map(|it| left.push(it.path())))?;
-        }
-    }
+    let whole = if part.is_whole() { part.clone() } else { scratch.store(part.reader(0)?)? };
+    let mut all = match format {
+        "tar" => tarball::members(&whole, scratch),
+        "zip" => compressed::zip(&whole.path, scratch),
+        _ => compressed::seven_zip(&whole.path, scratch),
+    }?;
+    let mut seen = BTreeSet::new();
+    all.reverse();
+    all.retain(|(name, _)| seen.insert(name.clone()));
+    all.reverse();
     Ok(all)
-}
-
-/// The files of a tar archive as sections of it; `None`: one of them is sparse.
-fn in_place(whole: &Part) -> Result<Option<Vec<Member>>> {
-    let (mut archive, mut all) = (tar::Archive::new(fs::File::open(&whole.path)?), Vec::new());
-    for entry in archive.entries_with_seek()? {
-        let mut entry = entry?;
-        let kind = entry.header().entry_type();
-        let mut keys = entry.pax_extensions()?.into_iter().flatten().flatten();
-        if kind.is_gnu_sparse() || keys.any(|it| it.key_bytes().starts_with(b"GNU.sparse.")) {
-            return Ok(None);
-        }
-        let (start, size, name) = (entry.raw_file_position(), entry.size(), entry.path()?);
-        ensure!(start.saturating_add(size) <= whole.size, "the archive ends within a file");
-        if kind.is_file() {
-            let name = name.strip_prefix(".").unwrap_or(&name).to_owned();
-            all.push((name, Part { path: whole.path.clone(), start, size }));
-        }
-    }
-    Ok(Some(all))
 }
 
 /// Returns the only disk or the wanted one, with the files beside it. The name stays in `wanted` for an inner archive.

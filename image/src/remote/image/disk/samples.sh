@@ -16,6 +16,7 @@ to good-vhdx vhdx -o block_size=1M
 to good-vhd vpc -o force_size=on
 to good-fixed vpc -o force_size=on,subformat=fixed
 for program in gzip bzip2 xz zstd lz4 lzop; do "$program" -1 <raw >"good-$program"; done
+xz --format=lzma -1 <raw >good-lzma
 zip -q - good-vdi >good-zip
 for file in good-*; do
     size=$(stat --format=%s "$file")
@@ -42,6 +43,9 @@ tar -czf good-box ovf good-qcow2
 tar -cf good-inner ovf good-gzip
 tar -cSf good-sparse --format=gnu raw
 tar -cSJf good-pax --format=pax raw
+for version in 0.0 0.1; do tar -cSf "good-pax-$version" --format=pax "--sparse-version=$version" raw; done
+bsdtar -cf good-bsdtar raw
+for method in store bzip2; do zip -q -Z "$method" "good-$method.zip" good-qcow2; done
 
 : >bad-empty-file
 printf '%-512s' '<!DOCTYPE html>' >bad-HTML-page
@@ -56,6 +60,10 @@ cp twoGbMaxExtentSparse-s001 bad-descriptor-extent
 tar -cf bad-choose-two good-qcow2 good-vdi
 tar -cf bad-archive-none ovf
 head -c 4096 good-ova >bad-incomplete-ova
+for file in good-7z good-sparse good-pax-0.1; do
+    head -c $(($(stat --format=%s "$file") / 2)) "$file" >"bad-incomplete-$file"
+done
+zip -q -P secret bad-encrypted-archive.zip good-qcow2
 head -c -1024 twoGbMaxExtentSparse-s001 >short
 describe 'RW 4096 SPARSE "short"' >bad-incomplete-split
 describe 'RW 4097 FLAT "raw" 0' >bad-incomplete-flat
