@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 use std::env;
-use std::fs::{File, Permissions};
+use std::fs::{self, File, Permissions};
 use std::io::{Read, Seek as _, SeekFrom, Take};
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::os::unix::process::CommandExt as _;
@@ -13,12 +13,15 @@ use anyhow::{Context as _, Result};
 use tempfile::TempDir;
 use trilith_cluster::vms::image_file::Kind;
 
-use crate::output::large::write_sparse;
+use crate::output::{self, large::write_sparse};
 
 /// The beginning of the message for a file that was a disk once.
 pub(crate) const DAMAGED: &str = "the file is damaged or incomplete";
 /// The message if a temporary file does not fit.
 pub(crate) const NO_ROOM: &str = "cannot write a temporary file; TMPDIR names its folder";
+
+/// The beginning of the name of each [`Scratch`].
+const PREFIX: &str = "trilith-scratch-";
 
 /// A file, or a section of it. Positions and sizes are in bytes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -76,8 +79,10 @@ impl Part {
 pub(crate) struct Scratch {
     folder: TempDir,
     count: Cell<u32>,
-    /// Removes the folder when its input closes, so also if this program is killed.
-    cleaner: Child,
+    /// Removes the folder when its input closes, so also if this program is killed. `None`: there is no shell.
+    cleaner: Option<Child>,
+    /// The open folder, whose lock shows that it is in use.
+    _lock: File,
 }
 
 impl Scratch {
@@ -85,12 +90,19 @@ impl Scratch {
         // /tmp is often in memory (file-hierarchy(7)).
         let usual = env::var_os("TMPDIR").unwrap_or_else(|| "/var/tmp".into());
         let mut builder = tempfile::Builder::new();
-        builder.prefix("trilith-").permissions(Permissions::from_mode(0o700));
+        builder.prefix(PREFIX).permissions(Permissions::from_mode(0o700));
         let folder = builder.tempdir_in(usual).or_else(|_| builder.tempdir()).context(NO_ROOM)?;
+        let lock = File::open(folder.path()).context(NO_ROOM)?;
+        // Where locks fail, `remove_abandoned` gets none either.
+        let _locked = lock.lock();
         let mut sh = Command::new("/bin/sh");
-        sh.args(["-c", r#"read -r _; chmod -R u+rwX "$0"; rm -rf "$0""#]).arg(folder.path());
+        sh.args(["-c", r#"read -r _; rm -rf "$0""#]).arg(folder.path());
         sh.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).process_group(0);
-        Ok(Self { folder, count: Cell::new(0), cleaner: sh.spawn().context("cannot start sh")? })
+        let cleaner = sh.spawn().ok();
+        if cleaner.is_none() {
+            remove_abandoned(output::folder(folder.path()));
+        }
+        Ok(Self { folder, count: Cell::new(0), cleaner, _lock: lock })
     }
 
     /// A path that is not in use.
@@ -124,6 +136,44 @@ impl Scratch {
 impl Drop for Scratch {
     fn drop(&mut self) {
         // This closes its input.
-        let _ended = self.cleaner.wait();
+        let _ended = self.cleaner.as_mut().map(Child::wait);
+    }
+}
+
+/// Removes the folders that killed programs have left in this one.
+fn remove_abandoned(parent: &Path) {
+    for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
+        let path = entry.path();
+        let is_scratch = entry.file_name().to_string_lossy().starts_with(PREFIX)
+            && entry.file_type().is_ok_and(|it| it.is_dir());
+        // An empty folder may be so new that it has no lock yet.
+        if is_scratch
+            && fs::read_dir(&path).is_ok_and(|mut files| files.next().is_some())
+            && File::open(&path).is_ok_and(|folder| folder.try_lock().is_ok())
+        {
+            let _removed = fs::remove_dir_all(&path);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_scratch_folder_with_files_and_without_a_lock_is_removed() {
+        let parent = tempfile::tempdir().unwrap();
+        let [abandoned, used, new] =
+            ["abandoned", "used", "new"].map(|it| parent.path().join(format!("{PREFIX}{it}")));
+        let other = parent.path().join("other");
+        fs::create_dir(&new).unwrap();
+        for folder in [&abandoned, &used, &other] {
+            fs::create_dir(folder).unwrap();
+            fs::write(folder.join("0"), "data").unwrap();
+        }
+        let lock = File::open(&used).unwrap();
+        lock.lock().unwrap();
+        remove_abandoned(parent.path());
+        assert_eq!([abandoned, used, new, other].map(|it| it.exists()), [false, true, true, true]);
     }
 }
