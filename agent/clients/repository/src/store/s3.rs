@@ -75,7 +75,7 @@ impl S3 {
         let account =
             || AwsCredential { key_id: access.into(), secret_key: secret.into(), token: None };
         let (server, transport) =
-            (url.origin().ascii_serialization(), Transport::new(authority, patience)?);
+            (url.origin().ascii_serialization(), Transport::new(&url, authority, patience)?);
         let backoff =
             BackoffConfig { init_backoff: patience / 150, max_backoff: patience / 6, base: 2.0 };
         let builder = AmazonS3Builder::new()

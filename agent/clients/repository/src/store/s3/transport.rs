@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use object_store::ClientOptions;
 use object_store::client::{HttpClient, HttpConnector, HttpError, HttpErrorKind};
 use object_store::client::{HttpRequest, HttpResponse, HttpService};
-use reqwest::{Body, Certificate, Client, StatusCode, redirect};
+use reqwest::{Body, Certificate, Client, StatusCode, Url, redirect};
 use roxmltree::{Document, Node};
 use tokio::time::timeout;
 
@@ -30,12 +30,15 @@ pub(super) struct Transport {
 }
 
 impl Transport {
-    pub(super) fn new(authority: Option<&str>, patience: Duration) -> Result<Self> {
+    pub(super) fn new(url: &Url, authority: Option<&str>, patience: Duration) -> Result<Self> {
         let mut client = Client::builder().no_proxy().redirect(redirect::Policy::none());
         if let Some(text) = authority {
             let all = Certificate::from_pem_bundle(text.as_bytes()).unwrap_or_default();
             ensure!(!all.is_empty(), "the authority of the S3 store is no certificate in PEM");
             client = client.tls_certs_only(all);
+        } else if url.scheme() == "http" {
+            // reqwest would load the authorities of the system, and fail if there are none.
+            client = client.tls_certs_only([]);
         }
         let client = client.connect_timeout(patience / 3).build();
         Ok(Self { client: client.context("cannot prepare TLS for the S3 store")?, patience })
