@@ -4,6 +4,7 @@ mod build; // the image builder, if this program has it
 mod cli; // the command tree
 mod cluster; // cluster file, secrets, node bundles, certificates
 mod completions; // shell completions and man pages
+mod host; // what the operator's computer may lack
 #[cfg(test)]
 mod manual; // the generated pages of the manual
 mod media; // starts servers from boot media and from the network
@@ -19,6 +20,7 @@ use std::process::ExitCode;
 use trilith_common::{exec, exit, progress};
 
 fn main() -> ExitCode {
+    host::choose_temporary_folder();
     completions::answer();
     exit::report(cli::run(cli::parse()))
 }
