@@ -19,7 +19,7 @@ use crate::remote::{
 use crate::remote::{
     peer, pvc, replica, share, task, template, token, upgrade, user, vm, volume, web,
 };
-use crate::{build, completions};
+use crate::{build, completions, host};
 
 /// Create, install, inspect and upgrade Trilith clusters.
 #[derive(Debug, Parser)]
@@ -130,7 +130,9 @@ pub(crate) fn run(args: Args) -> anyhow::Result<Exit> {
         Command::Keys(command) => keys::run(&command),
         Command::Network(command) => network::run(&command),
         Command::Node(options) => node::run(&options),
-        Command::Netboot(options) => netboot::run(&options),
+        Command::Netboot(options) => {
+            host::ensure_linux("network boot").and_then(|()| netboot::run(&options))
+        }
         Command::Operator(command) => operator::run(&command),
         Command::Peer(command) => peer::run(&command),
         Command::Replica(command) => replica::run(&command),

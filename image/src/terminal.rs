@@ -22,6 +22,7 @@ impl Postponed {
     }
 
     /// Waits for one of the signals that [`Self::end`] delays, which then has no other effect.
+    #[cfg(target_os = "linux")]
     pub(crate) fn wait() -> nix::Result<()> {
         SigSet::from_iter(END).wait().map(drop)
     }

@@ -364,7 +364,7 @@ fn number(answer: &Response<Incoming>, header: &str) -> Option<u64> {
 fn limit_silence(stream: &TcpStream) -> io::Result<()> {
     let (socket, pause) = (SockRef::from(stream), Duration::from_secs(5));
     socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(pause).with_interval(pause))?;
-    socket.set_tcp_user_timeout(Some(SILENCE))
+    trilith_http::listen::set_user_timeout(&socket, SILENCE)
 }
 
 impl Refusal {

@@ -22,10 +22,12 @@ use crate::terminal::confirmed;
 use choice::{Choice, table};
 
 mod choice; // lists backups, and chooses one
+#[cfg(target_os = "linux")]
 mod disk; // a disk in a backup as a file
 mod extract; // writes the parts of a backup into files
 mod jobs; // follows and lists jobs
 mod key; // exports and replaces the key
+#[cfg(target_os = "linux")]
 mod mount; // mounts the file systems in a backup
 mod open; // reads backups without a cluster
 mod restore; // restores VMs, disks and whole clusters

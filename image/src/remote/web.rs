@@ -27,6 +27,7 @@ use super::api::Reach;
 use super::api::proxy::Proxy;
 use crate::cluster::config;
 use crate::exit::{self, Exit};
+use crate::host::OPENER;
 
 /// Open the web page of the cluster in a browser.
 ///
@@ -81,10 +82,10 @@ async fn serve(options: &Options, proxy: Proxy) -> Result<Exit> {
 fn open(link: &str) -> Result<NamedTempFile> {
     let mut file = NamedTempFile::with_suffix(".html")?;
     writeln!(file, r#"<!doctype html><meta http-equiv="refresh" content="0;url={link}">"#)?;
-    let mut command = Command::new("xdg-open");
+    let mut command = Command::new(OPENER);
     command.arg(file.path()).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     // In a group of its own, so that Ctrl-C does not end the browser.
-    command.process_group(0).spawn().context("xdg-open")?;
+    command.process_group(0).spawn().context(OPENER)?;
     Ok(file)
 }
 

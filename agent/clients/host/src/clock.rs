@@ -6,10 +6,16 @@ use nix::time::{ClockId, clock_gettime};
 
 use crate::current;
 
+/// The clock that also runs while the machine is suspended.
+#[cfg(target_os = "linux")]
+const SINCE_BOOT: ClockId = ClockId::CLOCK_BOOTTIME;
+#[cfg(not(target_os = "linux"))]
+const SINCE_BOOT: ClockId = ClockId::CLOCK_MONOTONIC;
+
 /// The time since the boot, also while the machine was suspended.
 pub fn uptime() -> Duration {
     // This clock exists on every Linux.
-    let real = || clock_gettime(ClockId::CLOCK_BOOTTIME).map_or_default(Duration::from);
+    let real = || clock_gettime(SINCE_BOOT).map_or_default(Duration::from);
     current().map_or_else(real, |process| process.uptime())
 }
 

@@ -82,6 +82,7 @@ fn origin(ip: IpAddr) -> IpAddr {
 /// The port is in use, or the program may not use it.
 pub fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
+    #[cfg(target_os = "linux")]
     match address {
         SocketAddr::V4(_) => socket.set_freebind_v4(true)?,
         SocketAddr::V6(_) => {
@@ -117,5 +118,20 @@ pub fn probe(socket: &SockRef<'_>) -> io::Result<()> {
         .with_interval(Duration::from_secs(2))
         .with_retries(3);
     socket.set_tcp_keepalive(&probes)?;
-    socket.set_tcp_user_timeout(Some(Duration::from_secs(11)))
+    set_user_timeout(socket, Duration::from_secs(11))
+}
+
+/// Lets the kernel end a connection whose data stays unacknowledged for this time.
+///
+/// # Errors
+/// The socket is not a TCP socket.
+#[cfg(target_os = "linux")]
+pub fn set_user_timeout(socket: &SockRef<'_>, limit: Duration) -> io::Result<()> {
+    socket.set_tcp_user_timeout(Some(limit))
+}
+
+/// Does nothing: other systems lack this option, and keep their own limit for retransmissions.
+#[cfg(not(target_os = "linux"))]
+pub fn set_user_timeout(_socket: &SockRef<'_>, _limit: Duration) -> io::Result<()> {
+    Ok(())
 }

@@ -7,12 +7,13 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, Result, ensure};
 use clap::{Args, Subcommand};
-use trilith_repository::{Bucket, Folder, Meter, Repository, S3, Seal, Store};
+use trilith_repository::{Bucket, Folder, Meter, Repository, S3, Store};
 use trilith_types::backups::REGION;
 use trilith_types::names::{BadValue, UtcTime, size};
 
-use super::disk::Disk;
-use super::{Choice, extract, mount, table};
+use super::{Choice, extract, table};
+#[cfg(target_os = "linux")]
+use super::{disk::Disk, mount};
 use crate::exit::{self, Exit};
 use crate::progress::Progress;
 use crate::remote::api::time;
@@ -102,6 +103,9 @@ pub(super) fn run(options: &Options) -> Result<Exit> {
         Command::Extract { choice, folder, salvage } => {
             watched(&meter, || extract::run(&repository, &seal(choice)?, folder, *salvage))?;
         }
+        #[cfg(not(target_os = "linux"))]
+        Command::Mount { .. } => crate::host::ensure_linux("mounting a backup")?,
+        #[cfg(target_os = "linux")]
         Command::Mount { choice, folder, disk } => {
             let seal = seal(choice)?;
             let part = part(&seal, disk)?;
@@ -123,7 +127,8 @@ pub(super) fn run(options: &Options) -> Result<Exit> {
 }
 
 /// The part with a disk of a VM, or the only one of a volume or an image.
-fn part(seal: &Seal, disk: &str) -> Result<String> {
+#[cfg(target_os = "linux")]
+fn part(seal: &trilith_repository::Seal, disk: &str) -> Result<String> {
     if let Some(vm) = &seal.header.vm {
         return Ok(vm.disk(disk)?.0);
     }
