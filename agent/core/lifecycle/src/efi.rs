@@ -67,7 +67,7 @@ impl Guid {
     }
 
     /// Converts to the byte order of the firmware.
-    pub(crate) fn to_firmware(self) -> [u8; 16] {
+    pub fn to_firmware(self) -> [u8; 16] {
         let mut bytes = self.0;
         swap(&mut bytes);
         bytes

@@ -8,8 +8,6 @@ use trilith_disks::esp;
 use trilith_lifecycle::efi::GLOBAL;
 use trilith_lifecycle::efi::signatures::{Database, VENDOR};
 
-use crate::signature;
-
 /// The firmware's lists of accepted (`db`) and refused (`dbx`) keys and programs.
 #[derive(Debug)]
 pub(crate) struct Lists {
@@ -36,7 +34,7 @@ impl Lists {
     /// # Errors
     /// The reason why the firmware would refuse the program.
     pub(crate) fn check(&self, program: &Path) -> Result<()> {
-        signature::check(program, &self.db, &self.dbx)
+        trilith_secure_boot::check(program, &self.db, &self.dbx)
     }
 }
 
@@ -46,7 +44,7 @@ impl Lists {
 pub(crate) fn drop_outdated_keys(esp: &Path, loader: &Path) -> Result<()> {
     let Some(update) = esp::db_update(esp)? else { return Ok(()) };
     let db = Database::read_update(&update).context("cannot read the ESP's keys for firmware")?;
-    if let Err(error) = signature::check(loader, &db, &Database::default()) {
+    if let Err(error) = trilith_secure_boot::check(loader, &db, &Database::default()) {
         eprintln!(
             "removing the Secure Boot keys from the ESP, because firmware with them would refuse the boot loader: \
              {error:#}"

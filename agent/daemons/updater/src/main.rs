@@ -9,7 +9,6 @@ mod memory; // saved progress of a download
 mod metadata; // signed metadata of a source
 mod peers; // downloads from other nodes of the cluster
 mod run; // main loop
-mod signature; // checks signatures of programs (Authenticode)
 mod source; // reads from a source of releases
 mod tell; // reports the progress
 mod work; // carries out the steps of an update

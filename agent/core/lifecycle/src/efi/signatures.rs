@@ -9,7 +9,7 @@ use super::Guid;
 pub const VENDOR: &str = "d719b2cb-3d3a-4596-a3bc-dad00e67656f";
 
 /// Type of a list of certificates in DER.
-const X509: &str = "a5c059a1-94e4-4aa7-87b5-ab155c2bf072";
+pub const X509: &str = "a5c059a1-94e4-4aa7-87b5-ab155c2bf072";
 /// Type of a list of program digests.
 const SHA256: &str = "c1c41626-504c-4092-aca9-41f936934328";
 /// Type of a list of certificate digests (over the "to be signed" part), each with a time.

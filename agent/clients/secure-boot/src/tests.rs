@@ -1,8 +1,14 @@
 //! Checks of programs that are built here. `ci/test vm` tests signatures that sbsign has made.
 
-use std::collections::BTreeSet;
+mod signing; // new signatures
 
-use super::*;
+use std::collections::BTreeSet;
+use std::io::Cursor;
+
+use trilith_lifecycle::efi::signatures::Database;
+
+use crate::check;
+use crate::program::Program;
 
 /// A program with one section, data behind it, and room for signatures.
 fn program() -> Vec<u8> {
@@ -36,9 +42,7 @@ fn judged(bytes: &[u8], db: &Database, dbx: &Database) -> Result<(), String> {
 }
 
 fn digest_of(bytes: &[u8]) -> [u8; 32] {
-    let file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(file.path(), bytes).unwrap();
-    Program::read(file.path()).unwrap().digest
+    Program::read(Cursor::new(bytes)).unwrap().digest
 }
 
 fn by_digest(bytes: &[u8]) -> Database {
