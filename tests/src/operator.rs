@@ -156,7 +156,6 @@ impl Operator {
             let mut release = self.trilith(&["release"])?;
             release.args(self.level.map(|level| format!("--level={level}")));
             release.arg(build.path()).arg("--output").arg(self.releases());
-            release.arg("--tools").arg(artifact::tools()?);
             self.open(&mut release);
             run(&mut release)?;
         }
@@ -183,7 +182,7 @@ impl Operator {
     /// contain them.
     pub fn enroll(&self) -> Result<PathBuf> {
         let mut enroll = self.trilith(&["keys", "enroll"])?;
-        enroll.arg("--root-keys").arg(self.at("safe")).arg("--tools").arg(artifact::tools()?);
+        enroll.arg("--root-keys").arg(self.at("safe"));
         self.open(&mut enroll);
         run(&mut enroll)?;
         Ok(self.keys().join("enroll"))

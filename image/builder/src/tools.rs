@@ -52,7 +52,7 @@ const PACKAGES: &[&str] = &[
     // for ZooKeeper's JRE: jlink creates it, objcopy strips it
     JDK,
     "binutils",
-    // for signing, tests and the lab
+    // for tests and the lab
     "diffutils",
     "fdisk",
     "iproute2",

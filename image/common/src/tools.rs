@@ -1,8 +1,7 @@
 //! Runs programs in the tools tree, with bubblewrap. The tree is a Debian root that `trilith build` creates.
 
 use std::env;
-use std::fs::{self, File};
-use std::os::fd::AsRawFd as _;
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -67,12 +66,6 @@ impl Tools {
     ///
     /// bubblewrap and not chroot, because mkosi's own sandbox needs `/` to be a mount point.
     pub fn command(&self, program: &str) -> Command {
-        self.command_with(program, &[])
-    }
-
-    /// Like [`Tools::command`], and makes the contents of open files visible at the given paths. The program inherits
-    /// the files, and its copies are in memory only.
-    pub fn command_with(&self, program: &str, shown: &[(&str, File)]) -> Command {
         let mut command = Command::new("bwrap");
         command.arg("--bind").arg(&self.root).arg("/");
         command.args([
@@ -91,10 +84,6 @@ impl Tools {
             command.args(["--ro-bind-try", host, host]);
         }
         command.arg("--bind").arg(&self.top).arg(&self.top);
-        for (path, file) in shown {
-            command.args(["--perms", "0400", "--ro-bind-data"]);
-            command.arg(file.as_raw_fd().to_string()).arg(path);
-        }
         for (path, writable) in &self.bound {
             command.arg(if *writable { "--bind" } else { "--ro-bind" }).arg(path).arg(path);
         }

@@ -55,7 +55,6 @@ impl<'a> Publisher<'a> {
             level,
             keys,
             enroll: None,
-            tools: None,
         };
         Ok(Self { repository: Repository::open(folder.to_owned(), roots)?, online, settings })
     }

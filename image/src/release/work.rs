@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, ensure};
 use trilith_common::folders::remove;
 use trilith_lifecycle::release::{Chunks, Delta, Download, Manifest, Part, Seed, WINDOW, formats};
+use trilith_secure_boot::sign_root_hash;
 use trilith_types::architecture::Architecture;
 use trilith_types::names::{Channel, Sha256, hex};
 use trilith_types::version::Version;
@@ -16,7 +17,7 @@ use zstd::stream::raw::CParameter;
 use super::keys::Enrollment;
 use super::keys::store::Online;
 use super::repository::{Lifetimes, Repository};
-use super::sign::Bench;
+use super::sign::{self, Esp};
 use super::source::Source;
 use super::store::Store;
 use super::{block_on, delta, files};
@@ -33,7 +34,6 @@ pub(super) struct Settings<'a> {
     pub(super) level: i32,
     pub(super) keys: &'a Path,
     pub(super) enroll: Option<&'a Path>,
-    pub(super) tools: Option<&'a Path>,
 }
 
 impl Settings<'_> {
@@ -78,10 +78,9 @@ pub(super) fn release(
     files::make_folder(&folder)?;
     let store = Store::new(&repository.targets())?;
     store.sweep(&repository.named())?;
-    let bench = Bench::new(options.tools, &folder)?;
-    let mut making = Making { options, progress, source, store, bench, folder: folder.clone() };
+    let mut making = Making { options, progress, source, store, folder: folder.clone() };
     let manifest = making.manifest(repository, signing.0)?;
-    making.write("yaml", &yaml::to_string(&manifest)?)?;
+    making.write("yaml", yaml::to_string(&manifest)?.as_bytes())?;
     making.progress.step("metadata");
     let targets = making.store.targets;
     let about = (fingerprint, options.channel);
@@ -97,7 +96,6 @@ struct Making<'a> {
     progress: Progress,
     source: Source,
     store: Store,
-    bench: Bench,
     folder: PathBuf,
 }
 
@@ -107,12 +105,12 @@ impl Making<'_> {
         let architecture = self.architecture(repository)?;
         let keys = self.options.enrollment(online)?;
         self.progress.step("signatures for firmware");
-        self.bench.show(&self.source.folder)?;
-        let uki = self.bench.sign(&self.source.path("efi"), &online.db, "efi")?;
-        let loader = self.bench.loader(&self.source.path("raw"), architecture)?;
-        let loader = self.bench.sign(&loader, &online.db, "loader")?;
-        let disk = self.disk((&loader, &uki), keys.as_ref())?;
-        let signature = self.bench.sign_root(&self.source.root_hash, &online.verity)?;
+        let loader = self.signed_loader(architecture, online)?;
+        let uki = self.signed_uki(online)?;
+        let hash = self.source.root_hash.to_string();
+        let signature = sign_root_hash(&hash, &sign::signer(&online.verity)?)
+            .context("cannot sign the root hash")?;
+        let disk = self.disk(architecture, &loader, &uki, keys.as_ref())?;
         let packages = self.source.path("packages.txt");
         let packages = fs::read_to_string(&packages)
             .with_context(|| format!("cannot read {}", packages.display()))?;
@@ -130,10 +128,10 @@ impl Making<'_> {
             uki: self.part(&efi)?,
             root: self.part(&root)?,
             verity: self.part(&verity)?,
-            loader: self.take(&loader, "loader")?,
+            loader: self.write("loader", &loader)?,
             disk,
-            root_signature: Some(self.take(&signature, "roothash.p7s")?),
-            packages: self.write("packages.txt", &packages)?,
+            root_signature: Some(self.write("roothash.p7s", &signature)?),
+            packages: self.write("packages.txt", packages.as_bytes())?,
             sbom: self.copy("spdx.json")?,
         };
         let archive = self.chunks(&root.1)?;
@@ -177,9 +175,9 @@ impl Making<'_> {
         self.store.take(path, &name)
     }
 
-    fn write(&mut self, ending: &str, text: &str) -> Result<Download> {
+    fn write(&mut self, ending: &str, content: &[u8]) -> Result<Download> {
         let path = self.folder.join(ending);
-        fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))?;
+        fs::write(&path, content).with_context(|| format!("cannot write {}", path.display()))?;
         self.take(&path, ending)
     }
 
@@ -201,18 +199,43 @@ impl Making<'_> {
         Ok(Part { size, sha256, whole, chunks: None, deltas: Vec::new() })
     }
 
+    /// Returns the boot loader of the build's disk image, with signatures.
+    fn signed_loader(&self, architecture: Architecture, online: &Online) -> Result<Vec<u8>> {
+        let path = self.source.path("raw");
+        let disk = File::open(&path).with_context(|| format!("cannot open {}", path.display()))?;
+        let esp = Esp::find(disk)
+            .with_context(|| format!("{} is not a disk image of a release", path.display()))?;
+        sign::program(sign::loader(&esp, architecture)?, &online.db)
+            .with_context(|| format!("cannot sign the boot loader in {}", path.display()))
+    }
+
+    /// Writes the build's UKI with signatures to the working folder, and returns its path there.
+    fn signed_uki(&self, online: &Online) -> Result<PathBuf> {
+        let (from, to) = (self.source.path("efi"), self.folder.join("efi"));
+        let uki = fs::read(&from).with_context(|| format!("cannot read {}", from.display()))?;
+        let uki = sign::program(uki, &online.db)
+            .with_context(|| format!("cannot sign {}", from.display()))?;
+        fs::write(&to, uki).with_context(|| format!("cannot write {}", to.display()))?;
+        Ok(to)
+    }
+
     /// Creates the disk image for boot media, with the signed boot loader and UKI.
     fn disk(
         &mut self,
-        (loader, uki): (&Path, &Path),
+        architecture: Architecture,
+        loader: &[u8],
+        uki: &Path,
         keys: Option<&Enrollment>,
     ) -> Result<Download> {
         self.progress.step("disk image");
         let (built, disk) = (self.source.path("raw"), self.folder.join("raw"));
-        fs::copy(&built, &disk).with_context(|| format!("cannot copy {}", built.display()))?;
-        self.bench.dress(&disk, loader, uki)?;
+        let copy = writable_copy(&built, &disk)
+            .with_context(|| format!("cannot copy {}", built.display()))?;
+        let esp = Esp::find(copy).with_context(|| format!("cannot use {}", disk.display()))?;
+        let uki = fs::read(uki).with_context(|| format!("cannot read {}", uki.display()))?;
+        sign::replace_programs(&esp, architecture, loader, &uki)?;
         if let Some(keys) = keys {
-            self.bench.enroll(&disk, keys)?;
+            sign::enroll(&esp, keys.files())?;
         }
         let packed = self.folder.join("raw.zst");
         pack(&disk, &packed, self.options.level)
@@ -273,6 +296,13 @@ impl Making<'_> {
         new.seeds.push(Seed { base: old.base(), fetch });
         Ok(())
     }
+}
+
+/// Copies a file without its permissions, and returns the copy open for reading and writing.
+fn writable_copy(from: &Path, to: &Path) -> io::Result<File> {
+    let mut copy = File::create_new(to)?;
+    io::copy(&mut File::open(from)?, &mut copy)?;
+    Ok(copy)
 }
 
 /// Compresses a file. Every zstd decompresses a window of 128 MiB without extra options.

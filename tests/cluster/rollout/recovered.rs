@@ -106,7 +106,7 @@ fn publish(lab: &Lab, builds: &Path, release: &str) -> Result<Build> {
     let mut command = Command::new(artifact::program("trilith")?);
     command.arg("release").arg(folder).arg("--level=1").current_dir(builds);
     command.arg("--output").arg(beside(lab, "releases")).arg("--keys").arg(beside(lab, "signing"));
-    command.arg("--identity").arg(lab.cluster().identity()).arg("--tools").arg(artifact::tools()?);
+    command.arg("--identity").arg(lab.cluster().identity());
     run(&mut command).map(|_| build)
 }
 

@@ -7,14 +7,15 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
 use clap::Args;
+use jiff::Timestamp;
+use trilith_secure_boot::{Variable, certificate_list};
 use trilith_types::microsoft;
 
 use super::store::{Offline, Online};
 use super::{Folders, write_public};
 use crate::cluster::vault::Unlock;
 use crate::exit::Exit;
-use crate::release::files;
-use crate::release::sign::Bench;
+use crate::release::{files, sign};
 
 /// Microsoft's owner UUID in Secure Boot variables (`microsoft/secureboot_objects`, README).
 const MICROSOFT: &str = "77fa9abd-0359-4d32-bd60-28f4e78f784b";
@@ -37,10 +38,6 @@ pub(crate) struct Options {
     /// start at all until its firmware is reset.
     #[arg(long)]
     no_microsoft: bool,
-    /// Tools tree with efitools; `/` uses the programs of this machine [default:
-    /// target/tools of the repository]
-    #[arg(long, value_name = "DIR")]
-    tools: Option<PathBuf>,
     #[command(flatten)]
     unlock: Unlock,
 }
@@ -91,30 +88,34 @@ fn has_certificate(variable: &[u8], pem: &str) -> bool {
 
 /// Runs the command.
 pub(crate) fn run(options: &Options) -> anyhow::Result<Exit> {
-    let Options { folders, output, no_microsoft, tools, unlock } = options;
+    let Options { folders, output, no_microsoft, unlock } = options;
     let (vault, offline) = folders.open_offline(unlock)?;
     let (_online_vault, online) = folders.open_online(unlock, &vault)?;
     let output = output.clone().unwrap_or_else(|| Enrollment::folder(&folders.keys));
     files::make_folder(&output)?;
-    let work = tempfile::tempdir().context("cannot create a temporary folder")?;
-    let bench = Bench::new(tools.as_deref(), work.path())?;
-    for (name, certificates) in lists(&online, &offline, !no_microsoft) {
-        let signer = if name == "db" { &offline.kek } else { &offline.pk };
-        let made = bench.variable(name, &certificates, signer)?;
+    for (variable, certificates) in lists(&online, &offline, !no_microsoft) {
+        let name = variable.name();
+        let mut value = Vec::new();
+        for (owner, certificate) in &certificates {
+            value.extend(certificate_list(owner, certificate)?);
+        }
+        let pair = if variable == Variable::Db { &offline.kek } else { &offline.pk };
+        let content = variable
+            .sign(&value, Timestamp::now(), &sign::signer(pair)?)
+            .with_context(|| format!("cannot sign the variable {name}"))?;
         let path = output.join(format!("{name}.auth"));
-        let content = std::fs::read(&made).context("cannot read the signed variable")?;
         write_public(&path, &content)?;
         eprintln!("wrote {}: {} certificates", path.display(), certificates.len());
     }
     Ok(Exit::Ok)
 }
 
-/// Returns each variable's name, and its certificates with their owners.
+/// Returns each variable, and its certificates with their owners.
 fn lists<'a>(
     online: &'a Online,
     offline: &'a Offline,
     microsoft: bool,
-) -> [(&'static str, Vec<(&'a str, &'a str)>); 3] {
+) -> [(Variable, Vec<(&'a str, &'a str)>); 3] {
     let owner = offline.owner.as_str();
     let theirs = |all: &'static [&'static str]| {
         all.iter().filter(move |_| microsoft).map(|certificate| (MICROSOFT, *certificate))
@@ -123,5 +124,6 @@ fn lists<'a>(
     kek.extend(theirs(&microsoft::KEK));
     let mut db: Vec<_> = online.db.iter().map(|pair| (owner, pair.certificate.as_str())).collect();
     db.extend(theirs(&microsoft::DB));
-    [("PK", vec![(owner, offline.pk.certificate.as_str())]), ("KEK", kek), ("db", db)]
+    let pk = vec![(owner, offline.pk.certificate.as_str())];
+    [(Variable::Pk, pk), (Variable::Kek, kek), (Variable::Db, db)]
 }
