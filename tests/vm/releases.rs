@@ -1,5 +1,5 @@
-//! Tests `trilith keys` and `trilith release`: the real tools turn small builds into signed releases. The unit tests of
-//! `image/src/release/repository.rs` check how nodes read the signed metadata.
+//! Tests `trilith keys` and `trilith release`: they turn small builds into signed releases, which independent programs
+//! judge. The unit tests of `image/src/release/repository.rs` check how nodes read the signed metadata.
 
 use std::fs;
 use std::io::Read as _;
@@ -44,7 +44,7 @@ impl Operator {
     pub(super) fn releasing(&self, build: &str) -> Result<Command> {
         let mut command = self.trilith(&["release"])?;
         command.arg(self.at(build)).arg("--output").arg(self.at("releases"));
-        command.arg("--identity").arg(self.at("identity")).arg("--tools").arg(artifact::tools()?);
+        command.arg("--identity").arg(self.at("identity"));
         Ok(command)
     }
 
@@ -80,7 +80,27 @@ impl Operator {
         }
         let keys = self.on_media(manifest, "loader/keys/auto/PK.auth");
         ensure!(keys.is_err(), "the disk image has keys, although none were created");
+        self.check_esp(manifest)
+    }
+
+    /// Checks the file system on the ESP of the disk image.
+    fn check_esp(&self, manifest: &Manifest) -> Result<()> {
+        let disk = fs::read(self.disk_image(&manifest.version)?)?;
+        fs::write(self.at("esp"), &disk[1 << 20..])?;
+        let said = output(in_tools("fsck.vfat", &[self.folder()])?.arg("-n").arg(self.at("esp")))?;
+        ensure!(said.status.success(), "{}", String::from_utf8_lossy(&said.stdout));
         Ok(())
+    }
+
+    /// Whether a signature of PKCS #7 belongs to this content, and to the key of this certificate.
+    fn is_signed(&self, content: &[u8], signature: &[u8], certificate: &str) -> Result<bool> {
+        fs::write(self.at("content"), content)?;
+        fs::write(self.at("signature"), signature)?;
+        let mut openssl = in_tools("openssl", &[self.folder()])?;
+        openssl.args(["smime", "-verify", "-binary", "-noverify", "-nointern", "-inform", "DER"]);
+        openssl.arg("-in").arg(self.at("signature")).arg("-content").arg(self.at("content"));
+        openssl.arg("-certfile").arg(self.at("keys").join(certificate));
+        Ok(output(openssl.args(["-out", "/dev/null"]))?.status.success())
     }
 
     /// Reads a file from the ESP of the disk image.
@@ -182,6 +202,11 @@ fn builds_become_releases() -> Result<()> {
     let mut changed = uki;
     changed[5000] ^= 1;
     ensure!(!operator.starts(&changed, "db.pem")?, "a changed UKI");
+
+    let signature = new.root_signature.as_ref().context("the root hash has no signature")?;
+    let signature = fs::read(operator.target(&signature.target)?)?;
+    ensure!(operator.is_signed(second.hash.as_bytes(), &signature, "verity.pem")?, "the root hash");
+    ensure!(!operator.is_signed(first.hash.as_bytes(), &signature, "verity.pem")?, "another one");
 
     operator.disk(&new)?;
     never_changed(&operator)
@@ -341,7 +366,7 @@ fn enrollment_files_are_signed() -> Result<()> {
     let operator = Operator::new()?;
     let enroll = |more: &[&str], into: &str| -> Result<()> {
         let mut command = operator.trilith(&["keys", "enroll"])?;
-        command.arg("--root-keys").arg(operator.at("safe")).arg("--tools").arg(artifact::tools()?);
+        command.arg("--root-keys").arg(operator.at("safe"));
         command
             .arg("--identity")
             .arg(operator.at("identity"))
@@ -368,6 +393,7 @@ fn enrollment_files_are_signed() -> Result<()> {
         let given = operator.on_media(&manifest, &format!("loader/keys/auto/{name}"))?;
         ensure!(given == fs::read(operator.at("own").join(name))?, "{name} on the disk image");
     }
+    operator.check_esp(&manifest)?;
     let settings = String::from_utf8(operator.on_media(&manifest, "loader/loader.conf")?)?;
     ensure!(settings == "#timeout 3\nsecure-boot-enroll force\n", "{settings}");
     for _ in 0..2 {
@@ -414,14 +440,9 @@ impl Variable {
         content.extend(0x27_u32.to_le_bytes());
         content.extend(&self.time);
         content.extend(&self.lists);
-        let at = |name: &str| operator.at(name);
-        fs::write(at("content"), content)?;
-        fs::write(at("signature"), wrapped(&self.signature)?)?;
-        let mut openssl = in_tools("openssl", &[operator.folder()])?;
-        openssl.args(["smime", "-verify", "-binary", "-noverify", "-nointern", "-inform", "DER"]);
-        openssl.arg("-in").arg(at("signature")).arg("-content").arg(at("content"));
-        openssl.arg("-certfile").arg(at("keys").join(format!("{signer}.pem")));
-        done(openssl.args(["-out", "/dev/null"]))
+        let (signature, certificate) = (wrapped(&self.signature)?, format!("{signer}.pem"));
+        ensure!(operator.is_signed(&content, &signature, &certificate)?, "{name} by {signer}");
+        Ok(())
     }
 
     /// The number of signature lists, each with one X.509 certificate (UEFI 2.10, 32.4.1: `EFI_SIGNATURE_LIST`).
