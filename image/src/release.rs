@@ -11,11 +11,12 @@
 pub(crate) mod channel; // release channels
 pub(crate) mod check; // compares a release with Debian's archive
 mod delta; // deltas from older releases
+pub(crate) mod download; // downloads a release instead of building it
 mod files; // writes files atomically
 pub(crate) mod keys; // the keys that sign releases
 pub(crate) mod listing; // the files that the coordinators serve
 pub(crate) mod package_list; // the packages of a release
-pub(crate) mod publisher; // publishes for one cluster, for `trilith upgrade --build`
+pub(crate) mod publisher; // publishes for one cluster, for `trilith upgrade`
 mod repository; // the signed metadata
 mod sign; // signatures for firmware
 mod source; // finds and checks a build
@@ -26,6 +27,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
+use trilith_common::builds::FOLDER;
 use trilith_types::names::Channel;
 use trilith_types::version::Version;
 
@@ -52,8 +54,8 @@ pub(crate) const RELEASES: &str = "releases";
 pub(crate) struct Options {
     #[command(subcommand)]
     command: Option<Command>,
-    /// Folder with the output of `trilith build`.
-    #[arg(value_name = "BUILD", default_value = "target/image")]
+    /// Folder with the output of `trilith build` or `trilith release get`.
+    #[arg(value_name = "BUILD", default_value = FOLDER)]
     build: PathBuf,
     /// Folder of the releases, to which this one is added.
     #[arg(long, value_name = "DIR", required = true)]
@@ -77,10 +79,6 @@ pub(crate) struct Options {
     /// enroll/ in the folder of --keys, if it exists]
     #[arg(long, value_name = "DIR")]
     enroll: Option<PathBuf>,
-    /// Tools tree with sbsign and mtools; `/` uses the programs of this machine
-    /// [default: target/tools of the repository]
-    #[arg(long, value_name = "DIR")]
-    tools: Option<PathBuf>,
     #[command(flatten)]
     signing: Signing,
 }
@@ -88,6 +86,7 @@ pub(crate) struct Options {
 #[derive(Debug, Subcommand)]
 enum Command {
     Check(Box<check::Options>),
+    Get(Box<download::Options>),
     /// Sign the metadata again, before it expires or after replacing a key.
     Refresh {
         /// Folder of the releases.
@@ -113,6 +112,7 @@ struct Signing {
 pub(crate) fn run(options: &Options) -> Result<Exit> {
     match &options.command {
         Some(Command::Check(options)) => return check::run(options),
+        Some(Command::Get(options)) => return download::run(options),
         Some(Command::Refresh { folder, signing }) => return refresh(folder.clone(), signing),
         None => {}
     }
@@ -126,7 +126,6 @@ pub(crate) fn run(options: &Options) -> Result<Exit> {
         level: options.level,
         keys: signing.keys.as_deref().context("no --keys")?,
         enroll: options.enroll.as_deref(),
-        tools: options.tools.as_deref(),
     };
     let source = Source::find(&options.build)?;
     work::release(source, &settings, &mut repository, (&online, &signing.lifetimes))?;

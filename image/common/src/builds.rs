@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
@@ -12,6 +13,9 @@ use trilith_types::version::Version;
 
 use crate::debian::Debian;
 use crate::kernel::Kernel;
+
+/// The folder in which commands look for a build by default.
+pub const FOLDER: &str = "target/image";
 
 /// The file with the SHA-256 digests of the other files, in the format of `sha256sum`. It is written last.
 pub const SUMS: &str = "SHA256SUMS";
@@ -69,6 +73,18 @@ impl Origin {
         let has_site = [false, true].into_iter().find(|it| *comment == SITE[usize::from(*it)]);
         Ok(Self { epoch, has_site })
     }
+}
+
+/// Returns the file with this name ending that was written last in a folder, if there is one.
+pub fn newest(folder: &Path, ending: &str) -> io::Result<Option<PathBuf>> {
+    let paths = fs::read_dir(folder)?.filter_map(|entry| Some(entry.ok()?.path()));
+    let files = paths.filter(|path| path.extension().is_some_and(|it| it == ending));
+    Ok(files.max_by_key(|path| path.metadata().and_then(|it| it.modified()).ok()))
+}
+
+/// Returns the file that marks a build as complete. It contains the key of the build's inputs.
+pub fn marker(folder: &Path, version: &Version) -> PathBuf {
+    folder.join(format!(".{}.key", version.label()))
 }
 
 /// Returns the versions of the complete builds in a folder.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use aws_lc_rs::digest::{Context, SHA256};
-use trilith_common::builds::{SUMS, root_hash};
+use trilith_common::builds::{SUMS, newest, root_hash};
 use trilith_types::names::{RootHash, hex};
 use trilith_types::version::Version;
 
@@ -24,16 +24,11 @@ const PARTS: [&str; 5] = ["efi", "root", "verity", "packages.txt", "spdx.json"];
 impl Source {
     /// Finds the newest build in a folder.
     pub(super) fn find(folder: &Path) -> Result<Self> {
-        let reading = || {
-            format!("cannot read the build in {}; `trilith build` creates one", folder.display())
-        };
-        let entries = fs::read_dir(folder).with_context(reading)?;
-        let paths = entries.filter_map(|entry| Some(entry.ok()?.path()));
-        let ukis = paths.filter(|path| path.extension().is_some_and(|end| end == "efi"));
-        let uki = ukis.max_by_key(|path| path.metadata().and_then(|meta| meta.modified()).ok());
-        let uki = uki.with_context(|| {
-            format!("there is no build in {}; `trilith build` creates one", folder.display())
-        })?;
+        let (shown, advice) =
+            (folder.display(), "`trilith build` or `trilith release get` creates one");
+        let uki = newest(folder, "efi")
+            .with_context(|| format!("cannot read the build in {shown}; {advice}"))?;
+        let uki = uki.with_context(|| format!("there is no build in {shown}; {advice}"))?;
         let name = uki.file_stem().and_then(|name| name.to_str()).unwrap_or_default();
         let version = Version::of_label(name);
         let version = version.with_context(|| {
