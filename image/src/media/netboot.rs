@@ -12,12 +12,13 @@ mod signed; // reads a release of `trilith release`
 mod terminal; // the operator's terminal
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
 use clap::{Args, ValueEnum};
 use tokio::signal::unix::{SignalKind, signal};
+use trilith_common::builds::FOLDER;
 use trilith_lifecycle::netboot;
 use trilith_types::architecture::Architecture;
 use trilith_types::version::Version;
@@ -26,6 +27,7 @@ use zeroize::Zeroizing;
 use super::erase::Erasure;
 use crate::cluster::{Access, Cluster, ClusterFile, nodes};
 use crate::exit::{self, Exit};
+use crate::release::download::Publication;
 use child::Child;
 use desk::Desk;
 use dnsmasq::{Dhcp, Plan};
@@ -74,11 +76,14 @@ pub(crate) struct Options {
     again: bool,
     #[command(flatten)]
     erase: Erasure,
-    /// Folder with the release, created by `trilith build` or `trilith release`.
-    #[arg(long, value_name = "DIR", default_value = "target/image")]
-    image: PathBuf,
+    /// Folder with the release, created by `trilith build` or `trilith release`
+    /// [default: target/image; if it has no release, one is downloaded]
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["from", "trust"])]
+    image: Option<PathBuf>,
+    #[command(flatten)]
+    publication: Publication,
     /// Version to send from a folder of `trilith release` [default: the newest]
-    #[arg(long, value_name = "VERSION")]
+    #[arg(long, value_name = "VERSION", conflicts_with_all = ["from", "trust"])]
     version: Option<Version>,
     /// iPXE for UEFI; without this file only HTTP boot works. Debian's iPXE is
     /// not signed: for Secure Boot, sign it with a key that the firmware has
@@ -126,12 +131,6 @@ fn open(options: &Options) -> Result<Result<Office, Exit>> {
         Ok(cluster) => cluster,
         Err(exit) => return Ok(Err(exit)),
     };
-    let trust = cluster.config().settings.update.as_ref().map(|update| &update.trust);
-    let release = Release::find(&options.image, options.version.as_ref(), trust)?;
-    if !release.is_signed() {
-        let name = &release.manifest.release;
-        exit::note(&format!("{name} is not signed: firmware with Secure Boot does not start it"));
-    }
     let nodes = match nodes::find_all(cluster.config(), file, &options.nodes) {
         Ok(nodes) => nodes,
         Err(reason) => return Ok(Err(exit::usage(&reason))),
@@ -140,6 +139,11 @@ fn open(options: &Options) -> Result<Result<Office, Exit>> {
         Ok(erased) => erased,
         Err(reason) => return Ok(Err(exit::usage(&reason))),
     };
+    let release = find_release(options, &cluster)?;
+    if !release.is_signed() {
+        let name = &release.manifest.release;
+        exit::note(&format!("{name} is not signed: firmware with Secure Boot does not start it"));
+    }
     options.erase.agree(cluster.config(), &nodes, erased)?;
     let bundles = match cluster.bundles_erasing(&nodes, erased, &options.access)? {
         Ok(bundles) => bundles,
@@ -156,6 +160,21 @@ fn open(options: &Options) -> Result<Result<Office, Exit>> {
     );
     let bundles = bundles.into_iter().map(|(node, text)| (node, Zeroizing::new(text)));
     Ok(Ok(Office::new(release, bundles.collect(), desk, reported)))
+}
+
+/// Finds the release to send, or downloads one.
+fn find_release(options: &Options, cluster: &Cluster) -> Result<Release> {
+    let folder = options.image.as_deref().unwrap_or(Path::new(FOLDER));
+    if options.image.is_none()
+        && options.version.is_none()
+        && let Some(downloads) = options.publication.open_unless_built("efi")?
+    {
+        let offer = downloads.offer()?;
+        offer.ensure_for(Architecture::default())?;
+        return Release::of_build(offer.store(folder)?.with_extension("efi"));
+    }
+    let trust = cluster.config().settings.update.as_ref().map(|update| &update.trust);
+    Release::find(folder, options.version.as_ref(), trust)
 }
 
 async fn serve(options: &Options, lan: &Lan, office: &Arc<Office>) -> Result<()> {

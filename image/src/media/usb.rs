@@ -5,23 +5,25 @@ mod medium; // the content of the medium
 mod seal; // seals a bundle to a TPM
 mod target; // the file or disk that is written
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
+use trilith_common::builds::{FOLDER, newest};
 use trilith_config::cluster_file::{Config, Match};
 use trilith_config::sealed_bundle;
 use trilith_config::secrets::Secret;
 use trilith_protocol::discover;
+use trilith_types::architecture::Architecture;
 use trilith_types::names::NodeId;
 use trilith_types::yaml;
 
 use super::erase::Erasure;
 use crate::cluster::{self, Access, ClusterFile, gitignore, nodes};
 use crate::exit::{self, Exit};
+use crate::release::download::{Downloads, Publication};
 use medium::Medium;
-use target::Target;
+use target::Choice;
 
 /// Write a USB stick or ISO file with a release and the node bundles.
 ///
@@ -56,9 +58,11 @@ pub(crate) struct Options {
     #[command(flatten)]
     erase: Erasure,
     /// Disk image of the release, created by `trilith build` [default: the
-    /// newest in target/image]
-    #[arg(long, value_name = "PATH")]
+    /// newest in target/image; if there is none, one is downloaded]
+    #[arg(long, value_name = "PATH", conflicts_with_all = ["from", "trust"])]
     image: Option<PathBuf>,
+    #[command(flatten)]
+    publication: Publication,
     /// Serial number of the disk, to overwrite it without being asked.
     #[arg(long, value_name = "SERIAL")]
     yes_wipe: Option<String>,
@@ -85,7 +89,7 @@ pub(crate) fn run(options: &Options) -> Result<Exit> {
         Ok(erased) => erased,
         Err(reason) => return Ok(exit::usage(&reason)),
     };
-    let image = options.image.clone().map_or_else(newest_image, Ok)?;
+    let image = Image::choose(options)?;
     options.erase.agree(cluster.config(), &nodes, erased)?;
     let bundles = if options.discover {
         Bundles::none(&cluster.discover_key(&options.access)?)
@@ -95,12 +99,11 @@ pub(crate) fn run(options: &Options) -> Result<Exit> {
             Err(exit) => return Ok(exit),
         }
     };
-    let medium = Medium::new(&image, &bundles.files)?;
-    let Some(target) = Target::open(&options.output, options.yes_wipe.as_deref(), &medium)? else {
+    let Some((choice, medium)) = image.prepare(options, &bundles)? else {
         exit::note("the answer is not the name of the disk: nothing was written");
         return Ok(Exit::Failed);
     };
-    target.write(&medium)?;
+    choice.write(&medium)?;
     let output = options.output.display();
     if options.discover {
         eprintln!("wrote {output}: servers that boot it wait for `trilith discover` for 30 days");
@@ -111,6 +114,46 @@ pub(crate) fn run(options: &Options) -> Result<Exit> {
     gitignore::add(&options.output);
     eprintln!("{}", bundles.warning(options.discover));
     Ok(Exit::Ok)
+}
+
+/// The source of the disk image.
+enum Image {
+    File(PathBuf),
+    Download(Box<Downloads>),
+}
+
+impl Image {
+    fn choose(options: &Options) -> Result<Self> {
+        if let Some(image) = &options.image {
+            return Ok(Self::File(image.clone()));
+        }
+        match options.publication.open_unless_built("raw")? {
+            Some(downloads) => Ok(Self::Download(Box::new(downloads))),
+            None => newest_image().map(Self::File),
+        }
+    }
+
+    /// Checks the output and asks for its disk, and only then downloads the image. Returns `None` if the operator does
+    /// not confirm the disk.
+    fn prepare(&self, options: &Options, bundles: &Bundles) -> Result<Option<(Choice, Medium)>> {
+        let ask = |image: &Path, size: u64| {
+            Choice::ask(&options.output, options.yes_wipe.as_deref(), image, size)
+        };
+        match self {
+            Self::File(image) => {
+                let medium = Medium::new(image, &bundles.files)?;
+                Ok(ask(image, medium.size())?.map(|choice| (choice, medium)))
+            }
+            Self::Download(downloads) => {
+                let (offer, folder) = (downloads.offer()?, Path::new(FOLDER));
+                offer.ensure_for(Architecture::default())?;
+                let Some(choice) = ask(&offer.image_in(folder), offer.disk_size()?)? else {
+                    return Ok(None);
+                };
+                Ok(Some((choice, Medium::new(&offer.store(folder)?, &bundles.files)?)))
+            }
+        }
+    }
 }
 
 /// The bundles on a medium.
@@ -180,20 +223,10 @@ fn choose(file: &Path, config: &Config, asked: &[String]) -> Result<Vec<NodeId>,
     ))
 }
 
-/// Returns the newest disk image in `target/image`.
+/// Returns the newest disk image in the default folder.
 fn newest_image() -> Result<PathBuf> {
-    let folder = Path::new("target/image");
-    let none = || {
-        format!(
-            "there is no image in {}: run `trilith build`, or name one with --image",
-            folder.display()
-        )
-    };
-    let entries = fs::read_dir(folder).with_context(none)?.filter_map(Result::ok);
-    let images = entries.map(|entry| entry.path());
-    let images = images.filter(|path| path.extension().is_some_and(|ending| ending == "raw"));
-    let newest = images.max_by_key(|path| path.metadata().and_then(|it| it.modified()).ok());
-    let newest = newest.with_context(none)?;
-    ensure!(newest.is_file(), "{} is not a file", newest.display());
-    Ok(newest)
+    let image = newest(Path::new(FOLDER), "raw")?;
+    let image = image.with_context(|| format!("there is no image in {FOLDER}"))?;
+    ensure!(image.is_file(), "{} is not a file", image.display());
+    Ok(image)
 }

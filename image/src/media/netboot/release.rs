@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use object::read::pe::PeFile64;
 use object::{Object as _, ObjectSection as _};
 use tempfile::TempDir;
-use trilith_common::builds::root_hash;
+use trilith_common::builds::{newest, root_hash};
 use trilith_lifecycle::netboot::{Manifest, SERVER, path};
 use trilith_types::names::Sha256;
 use trilith_types::version::Version;
@@ -62,22 +62,21 @@ impl Release {
     }
 
     fn built(folder: &Path) -> Result<Self> {
-        let reading = || {
-            format!("cannot read the release in {}; `trilith build` creates one", folder.display())
-        };
-        let entries = fs::read_dir(folder).with_context(reading)?;
-        let paths = entries.filter_map(|entry| Some(entry.ok()?.path()));
-        let ukis = paths.filter(|path| path.extension().is_some_and(|end| end == "efi"));
-        let uki = ukis.max_by_key(|path| path.metadata().and_then(|meta| meta.modified()).ok());
-        let uki = uki.with_context(|| {
-            format!("there is no release in {}; `trilith build` creates one", folder.display())
-        })?;
+        let (shown, advice) =
+            (folder.display(), "`trilith build` or `trilith release get` creates one");
+        let uki = newest(folder, "efi")
+            .with_context(|| format!("cannot read the release in {shown}; {advice}"))?;
+        Self::of_build(uki.with_context(|| format!("there is no release in {shown}; {advice}"))?)
+    }
+
+    /// Reads the build to which this UKI belongs.
+    pub(crate) fn of_build(uki: PathBuf) -> Result<Self> {
         let name = uki
             .file_stem()
             .and_then(|name| name.to_str())
             .context("the name of the UKI is not UTF-8")?;
         // `with_extension` would cut a version that contains a point.
-        let beside = |ending: &str| folder.join(format!("{name}.{ending}"));
+        let beside = |ending: &str| uki.with_file_name(format!("{name}.{ending}"));
         let disk = beside("raw.zst");
         let size = |path: &Path| {
             let meta = fs::metadata(path);

@@ -21,6 +21,13 @@ use crate::{exec, output};
 /// Number of bytes that are written at a time.
 const CHUNK: u64 = 4 << 20;
 
+/// A file or disk that may be overwritten, and is still unchanged.
+pub(super) enum Choice {
+    File(PathBuf),
+    /// The disk is open from the operator's answer on, so that a download gives no time to exchange or mount it.
+    Disk(Target),
+}
+
 /// An open file or disk.
 pub(super) struct Target {
     path: PathBuf,
@@ -55,30 +62,26 @@ struct Blocks {
     blockdevices: Vec<Block>,
 }
 
-impl Target {
-    /// Opens a file or disk for this medium. Returns `None` if the operator does not confirm that the disk is
-    /// overwritten.
-    pub(super) fn open(
+impl Choice {
+    /// Checks a file or disk for a medium with this image and at least this size. Returns `None` if the operator does not
+    /// confirm that the disk is overwritten.
+    pub(super) fn ask(
         path: &Path,
         yes_wipe: Option<&str>,
-        medium: &Medium,
+        image: &Path,
+        least: u64,
     ) -> Result<Option<Self>> {
-        let least = medium.size();
         let opening = || format!("cannot write {}", path.display());
         if !path.metadata().is_ok_and(|about| about.file_type().is_block_device()) {
-            return Self::file(path, medium).with_context(opening).map(Some);
+            check_replaceable(path, image)
+                .and_then(|()| check_writable(path))
+                .with_context(opening)?;
+            return Ok(Some(Self::File(path.to_owned())));
         }
         let block = describe(path)?;
         block.may_be_destroyed(path)?;
-        ensure!(
-            block.size >= least,
-            "{} is too small: it has {} bytes, and {least} are needed",
-            path.display(),
-            block.size
-        );
         let disk = Disk { size: block.size, sector: block.sector()? };
-        // Check that the release can boot from this disk before anything is overwritten.
-        medium.pieces(disk)?;
+        check_size(path, disk, least)?;
         if !block.is_meant(path, yes_wipe)? {
             return Ok(None);
         }
@@ -86,9 +89,44 @@ impl Target {
         let mut options = OpenOptions::new();
         let options = options.read(true).write(true).custom_flags(nix::libc::O_EXCL);
         let file = options.open(path).with_context(opening)?;
-        Ok(Some(Self { path: path.to_owned(), file, disk }))
+        Ok(Some(Self::Disk(Target { path: path.to_owned(), file, disk })))
     }
 
+    /// Writes the medium.
+    pub(super) fn write(self, medium: &Medium) -> Result<()> {
+        let target = match self {
+            Self::File(path) => Target::file(&path, medium)
+                .with_context(|| format!("cannot write {}", path.display()))?,
+            Self::Disk(target) => target,
+        };
+        check_size(&target.path, target.disk, medium.size())?;
+        target.write(medium)
+    }
+}
+
+fn check_size(path: &Path, disk: Disk, least: u64) -> Result<()> {
+    let Disk { size, .. } = disk;
+    ensure!(
+        size >= least,
+        "{} is too small: it has {size} bytes, and {least} are needed",
+        path.display()
+    );
+    Ok(())
+}
+
+/// Checks that a file can be written or created, without changing it.
+fn check_writable(path: &Path) -> Result<()> {
+    if path.exists() {
+        OpenOptions::new().write(true).open(path)?;
+    } else {
+        let folder = output::folder(path);
+        ensure!(folder.is_dir(), "there is no folder {}", folder.display());
+        tempfile::tempfile_in(folder)?;
+    }
+    Ok(())
+}
+
+impl Target {
     /// Creates the file for a medium, or empties that of an earlier one.
     fn file(path: &Path, medium: &Medium) -> Result<Self> {
         check_replaceable(path, medium.image())?;
@@ -109,7 +147,7 @@ impl Target {
     }
 
     /// Writes the medium, reads it again and compares the content. After a failure no incomplete file remains.
-    pub(super) fn write(mut self, medium: &Medium) -> Result<()> {
+    fn write(mut self, medium: &Medium) -> Result<()> {
         let written = self.fill(medium);
         if written.is_err() {
             self.discard();
@@ -131,9 +169,14 @@ impl Target {
         let mut image = File::open(medium.image())?;
         let progress = Progress::start();
         let mut written = progress.bytes("writing", size(&pieces));
+        // A file has been emptied, so its zeros can stay holes.
+        let is_empty = self.file.metadata()?.is_file();
+        let zeros = vec![0; usize::try_from(CHUNK)?];
         each_chunk(&pieces, &mut image, |at, chunk| {
-            self.file.seek(SeekFrom::Start(at))?;
-            self.file.write_all(chunk)?;
+            if !(is_empty && zeros.starts_with(chunk)) {
+                self.file.seek(SeekFrom::Start(at))?;
+                self.file.write_all(chunk)?;
+            }
             written.add(chunk.len());
             Ok(())
         })
@@ -164,7 +207,7 @@ impl Target {
 pub(super) fn check_replaceable(path: &Path, image: &Path) -> Result<()> {
     let Ok(about) = fs::metadata(path) else { return Ok(()) };
     ensure!(about.is_file(), "it is neither a file nor a disk");
-    let is_image = path.canonicalize()? == image.canonicalize()?;
+    let is_image = Some(path.canonicalize()?) == image.canonicalize().ok();
     let table = GptConfig::new().open_from_device(File::open(path)?);
     let is_medium =
         table.is_ok_and(|table| table.partitions().values().any(|it| it.name == CONFIG_LABEL));
