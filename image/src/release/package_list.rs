@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::str::FromStr as _;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::ValueEnum as _;
@@ -61,10 +62,26 @@ pub(crate) fn origin(folder: &Path, version: &Version) -> Result<Origin> {
     read_file(folder, &format!("{}.spdx.json", version.label()), Origin::parse)
 }
 
+/// Reads the list and the SBOM of this version.
+pub(crate) fn description(folder: &Path, version: &Version) -> Result<Description> {
+    let sbom = read_file(folder, &format!("{}.spdx.json", version.label()), String::from_str)?;
+    Ok(Description {
+        version: version.to_string(),
+        packages: read(folder, version, String::from_str)?,
+        sbom,
+    })
+}
+
 /// Returns the options with which this version was built, as far as its list shows them.
 pub(crate) fn variant(folder: &Path, version: &Version) -> Result<Variant> {
-    let (packages, number) =
-        (read(folder, version, Packages::parse)?, read(folder, version, debian)?);
+    variant_of(version, &read(folder, version, String::from_str)?)
+}
+
+/// Like [`variant`], for the text of the list.
+pub(crate) fn variant_of(version: &Version, list: &str) -> Result<Variant> {
+    let reading = || format!("cannot read the package list of {version}");
+    let packages = Packages::parse(list).with_context(reading)?;
+    let number = debian(list).with_context(reading)?;
     let debian = Debian::value_variants().iter().find(|it| number == u16::from(it.number()));
     let debian = *debian.with_context(|| {
         format!("{version} is built from Debian {number}: use a `trilith` of that release")

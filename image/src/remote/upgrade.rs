@@ -4,7 +4,7 @@ mod majors; // upgrades of Ceph and Postgres to another major version
 mod news; // the lines that follow a rollout
 mod oldest; // refuses a cluster whose release is too old
 mod packages; // packages that change between two releases
-mod routine; // `--build`
+mod routine; // `--build` and `--download`
 mod upload; // sends a release to the coordinators
 mod way; // the connection to the coordinators
 
@@ -32,6 +32,7 @@ use self::way::Way;
 use super::node::credential;
 use crate::cluster::{Access, Cluster, ClusterOption, config, nodes};
 use crate::exit::{self, Exit};
+use crate::release::download::Publication;
 use crate::release::{RELEASES, channel, package_list};
 
 /// The word for the newest release in the cluster's channel, in place of a version.
@@ -51,6 +52,8 @@ type Shown = BTreeMap<String, String>;
 /// With --build, the command first looks for Debian's fixes, and builds and
 /// publishes a release with them; a new version is built in any case. Run it as
 /// root where you have run `trilith build`, and again after an interruption.
+/// With --download, it downloads the newest release instead, and needs no root.
+/// Your own keys sign the release in both cases.
 ///
 /// Starting or changing a rollout needs a certificate of `trilith cluster
 /// operator --admin`.
@@ -67,25 +70,28 @@ pub(crate) struct Options {
     what: What,
     /// Upgrade `ceph` or `postgresql` to the newer major version in the running
     /// release (see docs/guides/major-versions.md).
-    #[arg(long, value_name = "SERVICE", value_parser = majors::service, conflicts_with_all = ["pause", "resume", "releases", "build"])]
+    #[arg(long, value_name = "SERVICE", value_parser = majors::service)]
+    #[arg(conflicts_with_all = ["pause", "resume", "releases", "build", "download"])]
     major: Option<Service>,
     /// With --major: do not ask before a step that cannot be undone.
     #[arg(long, requires = "major")]
     yes: bool,
     /// Try again on nodes where this version has failed.
-    #[arg(long, requires = "version", conflicts_with = "build")]
+    #[arg(long, requires = "version", conflicts_with_all = ["build", "download"])]
     again: bool,
     /// Leave out the node with this ID or name, and do not wait for it; may be
     /// repeated.
     #[arg(long, value_name = "NODE", value_delimiter = ',')]
     without: Vec<String>,
-    /// Folder of the releases: --build adds the new one, --plan lists the major
+    /// Folder of the releases: --build and --download add to it, --plan lists the major
     /// versions and the packages that change, and a cluster without a web server
     /// gets the release from there [default: releases beside the cluster file]
     #[arg(long, value_name = "DIR")]
     releases: Option<PathBuf>,
     #[command(flatten)]
     routine: routine::BuildOptions,
+    #[command(flatten)]
+    publication: Publication,
     /// Return at once instead of following the rollout to its end.
     #[arg(long)]
     detach: bool,
@@ -111,8 +117,11 @@ pub(crate) struct Options {
 #[group(multiple = false)]
 struct What {
     /// Build and publish a release with Debian's newest packages, and upgrade to it.
-    #[arg(long)]
+    #[arg(long, group = "new_release")]
     build: bool,
+    /// Download and publish the newest release, and upgrade to it.
+    #[arg(long, group = "new_release")]
+    download: bool,
     /// Show the order of the nodes and the reasons why they cannot restart now;
     /// change nothing.
     #[arg(long)]
@@ -148,7 +157,7 @@ pub(crate) fn run(options: &Options) -> Result<Exit> {
         Ok(without) => without,
         Err(reason) => return Ok(exit::usage(&reason)),
     };
-    if options.what.build {
+    if options.what.build || options.what.download {
         let wanted = match &said {
             Some(Command::Upgrade { version, .. }) if version.as_str() != LATEST => Some(version),
             _ => None,
@@ -310,9 +319,13 @@ impl Options {
     }
 
     fn change(&self, version: Option<Version>) -> Result<Option<Command>, String> {
-        let What { build, plan, pause, resume, abort, .. } = self.what;
-        if self.releases.is_some() && version.is_none() && !(plan || build || resume) {
-            return Err("--releases needs a version, --build or --resume".to_owned());
+        let What { build, download, plan, pause, resume, abort, .. } = self.what;
+        let is_routine = build || download;
+        if self.publication.is_named() && !download {
+            return Err("--from and --trust need --download".to_owned());
+        }
+        if self.releases.is_some() && version.is_none() && !(plan || is_routine || resume) {
+            return Err("--releases needs a version, --build, --download or --resume".to_owned());
         }
         if self.major.is_some() && version.is_some() {
             return Err("--major uses the running release: leave out the version".to_owned());
@@ -323,7 +336,7 @@ impl Options {
             (Some(_), Some(said)) => {
                 Err(format!("--{said} changes the present rollout: leave out the version"))
             }
-            (None, _) if self.again || !(self.without.is_empty() || build) => {
+            (None, _) if self.again || !(self.without.is_empty() || is_routine) => {
                 Err("--again and --without need a version".to_owned())
             }
             (None, other) => Ok(other),

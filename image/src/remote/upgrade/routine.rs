@@ -1,5 +1,7 @@
 //! `trilith upgrade --build`: checks for Debian's fixes, builds and publishes a release with them, and starts its rollout.
+//! With `--download`, a download takes the place of the check and the build.
 
+mod download; // the steps of `--download`
 mod plan; // the decisions
 #[cfg(test)]
 mod tests;
@@ -30,6 +32,7 @@ use crate::cluster::{Cluster, config, operator};
 use crate::exit::{self, Exit};
 use crate::output::{first_certificate, write_public};
 use crate::release::check::check;
+use crate::release::download::Downloads;
 use crate::release::publisher::Publisher;
 use crate::release::{LEVEL, channel, keys, package_list};
 use crate::remote::node::credential;
@@ -46,38 +49,38 @@ const DAY: i64 = 24 * 3600;
 /// The days after which a rollout is overdue: it has then had at least two maintenance windows.
 const OVERDUE: i64 = 15;
 
-/// The options that belong to --build.
+/// The options that belong to --build and --download.
 #[derive(Debug, Args)]
-#[group(requires = "build", conflicts_with_all = ["plan", "pause", "resume", "abort", "major", "again"])]
+#[group(requires = "new_release", conflicts_with_all = ["plan", "pause", "resume", "abort", "major", "again"])]
 pub(super) struct BuildOptions {
-    /// With --build: folder of the online keys [default: keys or signing beside
+    /// With --build or --download: folder of the online keys [default: keys or signing beside
     /// the cluster file, whichever the cluster trusts]
     #[arg(long, value_name = "DIR")]
     keys: Option<PathBuf>,
-    /// With --build: run `trilith rehearse` first, and go on only if it passes.
+    /// With --build or --download: run `trilith rehearse` first, and go on only if it passes.
     #[arg(long)]
     rehearse: bool,
-    /// With --build: replace a lost folder of releases by the signed part of it
+    /// With --build or --download: replace a lost folder of releases by the signed part of it
     /// that the coordinators have.
     #[arg(long)]
     recover: bool,
-    /// With --build: delete the images of all but the N newest releases in the
+    /// With --build or --download: delete the images of all but the N newest releases in the
     /// channel, unless a node of this cluster runs them [default: keep all]
     #[arg(long, value_name = "N", value_parser = value_parser!(u16).range(2..))]
     keep: Option<u16>,
     /// With --build: folder with your own additions, as for `trilith build`.
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", conflicts_with = "download")]
     site: Option<PathBuf>,
-    /// With --build: build without additions, even if the running release has some.
+    /// With --build or --download: drop the additions of the running release.
     #[arg(long, conflicts_with = "site")]
     no_site: bool,
     /// With --build: Debian archive to download from, as for `trilith build`.
-    #[arg(long, value_name = "URL")]
+    #[arg(long, value_name = "URL", conflicts_with = "download")]
     mirror: Option<String>,
     /// With --build: folder with compiled programs of the nodes, as for `trilith build`.
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", conflicts_with = "download")]
     programs: Option<PathBuf>,
-    /// With --build: zstd compression level, 1 to 22.
+    /// With --build or --download: zstd compression level, 1 to 22.
     #[arg(long, value_name = "LEVEL", default_value_t = LEVEL, value_parser = value_parser!(i32).range(1..=22))]
     level: i32,
 }
@@ -89,7 +92,10 @@ pub(super) fn run(
     wanted: Option<&Version>,
     without: &BTreeSet<NodeId>,
 ) -> Result<Exit> {
-    build::ensure_present()?;
+    let needs_builder = options.what.build || options.routine.rehearse;
+    if needs_builder {
+        build::ensure_present()?;
+    }
     let update = cluster.config.settings.update.as_ref().context(
         "the cluster file has no `update`: create keys with `trilith keys init`, add it, and run `trilith apply` (see docs/guides/releases.md)",
     )?;
@@ -99,6 +105,7 @@ pub(super) fn run(
             update.source
         )));
     }
+    let downloads = options.what.download.then(|| options.publication.open()).transpose()?;
     let releases = &options.releases(file);
     let keys = options.routine.keys.clone().unwrap_or_else(|| keys::beside(file, &update.trust));
     let mut publisher = open(options, (releases, &keys), update)?;
@@ -112,12 +119,21 @@ pub(super) fn run(
     let facts =
         Facts { view: &view, without, channel: &update.channel, published: publisher.releases() };
     let course = facts.course(wanted)?;
-    let routine =
-        Routine { options: &options.routine, file, releases, target: target()?, publisher, facts };
+    let routine = Routine {
+        options: &options.routine,
+        file,
+        releases,
+        target: target()?,
+        needs_builder,
+        publisher,
+        facts,
+    };
     let (mut fixes, mut shown) = (None, Shown::new());
-    let started = routine.prepare(&way, course, &mut fixes).and_then(|outcome| {
-        start(&mut way, (update, releases), &outcome, without.clone(), &mut shown).map(|()| outcome)
-    });
+    let started =
+        routine.prepare(&way, course, downloads.as_ref(), &mut fixes).and_then(|outcome| {
+            start(&mut way, (update, releases), &outcome, without.clone(), &mut shown)
+                .map(|()| outcome)
+        });
     // Only now, so that fixes raise no alert while they are being built.
     if let Some(fixes) = &fixes {
         super::note_fixes(&way, fixes);
@@ -248,6 +264,8 @@ struct Routine<'a> {
     releases: &'a Path,
     /// The folder for all results of builds.
     target: PathBuf,
+    /// Whether the command builds or rehearses, and so needs root and a tools tree.
+    needs_builder: bool,
     publisher: Publisher<'a>,
     facts: Facts<'a>,
 }
@@ -259,23 +277,27 @@ impl Routine<'_> {
         mut self,
         way: &Way<'_>,
         course: Course,
+        downloads: Option<&Downloads>,
         fixes: &mut Option<Fixes>,
     ) -> Result<Outcome> {
-        if !matches!(course, Course::Follow(_)) {
-            self.publish_running(way)?;
-        }
-        let outcome = match course {
-            Course::Follow(version) => return Ok(Outcome::UnderWay(version)),
-            Course::RollOut(version) => {
-                self.rehearse(&version).map(|()| Outcome::Ready(version))?
+        let outcome = match (course, downloads) {
+            (Course::Follow(version), _) => return Ok(Outcome::UnderWay(version)),
+            (Course::RollOut(version), _) => self.roll_out(way, version)?,
+            (Course::Build(version), Some(downloads)) => {
+                self.download_named(way, downloads, &version)?
             }
-            Course::Build(version) => {
+            (Course::Check(base), Some(downloads)) => self.download_newest(way, downloads, base)?,
+            (Course::Build(version), None) => {
+                self.publish_running(way)?;
                 let [_, newest] = self.facts.running()?;
                 self.check_rehearsal()?;
                 make(self.successor(newest, version.clone())?)?;
                 self.publish(version, newest)?
             }
-            Course::Check(base) => self.update(base, fixes)?,
+            (Course::Check(base), None) => {
+                self.publish_running(way)?;
+                self.update(base, fixes)?
+            }
         };
         // After a run that was interrupted at its very end, a published build is left as well.
         remove(&self.target.join(BUILDS))?;
@@ -288,10 +310,17 @@ impl Routine<'_> {
         Ok(outcome)
     }
 
+    /// Prepares the rollout of a published release.
+    fn roll_out(&mut self, way: &Way<'_>, version: Version) -> Result<Outcome> {
+        self.publish_running(way)?;
+        self.rehearse(&version).map(|()| Outcome::Ready(version))
+    }
+
     /// Publishes the builds that nodes run, for deltas, rehearsals and the way back. Of one that this computer lacks, a node
     /// gives the description, which is all that the next build needs.
     fn publish_running(&mut self, way: &Way<'_>) -> Result<()> {
-        if self.options.mirror.is_some() || !self.target.join("tools").exists() {
+        let lacks_tools = self.options.mirror.is_some() || !self.target.join("tools").exists();
+        if self.needs_builder && lacks_tools {
             build::make_tools(self.options.mirror.as_deref())?;
         }
         let builds = rehearse::images::builds(&self.target);

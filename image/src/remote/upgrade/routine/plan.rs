@@ -1,5 +1,5 @@
-//! The decisions of `trilith upgrade --build`. They follow from the cluster and the folder of releases alone, so the command
-//! continues after any interruption.
+//! The decisions of `trilith upgrade --build` and `--download`. They follow from the cluster and the folder of releases
+//! alone, so the command continues after any interruption.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,9 @@ use anyhow::{Context as _, Result, bail, ensure};
 use trilith_cluster::rollout::command::Refusal;
 use trilith_cluster::rollout::node_report::NodeReport;
 use trilith_cluster::rollout::{RequestState, View};
+use trilith_common::builds::{Origin, Variant};
 use trilith_types::names::{Channel, NodeId, NodeName, RootHash};
+use trilith_types::utc;
 use trilith_types::version::Version;
 
 use crate::release::publisher::Published;
@@ -31,10 +33,18 @@ pub(super) enum Course {
     Follow(Version),
     /// Start a rollout to this published release.
     RollOut(Version),
-    /// Build this version.
+    /// Build or download this version.
     Build(Version),
-    /// Compare this release with Debian's archive.
+    /// Compare this release with Debian's archive, or with the download.
     Check(Version),
+}
+
+/// The inputs of a build, as far as its package list and its SBOM show them.
+#[derive(Debug, Clone)]
+pub(super) struct Recipe {
+    pub(super) version: Version,
+    pub(super) variant: Variant,
+    pub(super) origin: Origin,
 }
 
 impl<'a> Facts<'a> {
@@ -117,6 +127,17 @@ impl<'a> Facts<'a> {
         Ok(oldest < version)
     }
 
+    /// Whether to download the offered version. `base` is the newest release of the nodes and of their channel.
+    pub(super) fn needs_download(&self, base: &Version, offered: &Version) -> Result<bool> {
+        ensure!(
+            offered >= base,
+            "the download {offered} is older than this cluster's release {base}: wait for a newer one, or use --build"
+        );
+        // A server may have been installed from this download, on another computer.
+        let is_published = self.published.iter().any(|it| it.version == *offered);
+        Ok(offered > base || (!is_published && self.needs_rollout(base)?))
+    }
+
     /// Checks that the oldest running release is published with its image.
     pub(super) fn check_rehearsal(&self) -> Result<()> {
         let [oldest, _] = self.running()?;
@@ -190,4 +211,38 @@ pub(super) fn check_site(base: &Version, has_site: Option<bool>, is_decided: boo
             "{base} does not record whether it was built with --site: add --site DIR or --no-site"
         ),
     }
+}
+
+/// Checks that a download keeps what a build would keep of the present release. `drops_site` stands for --no-site.
+pub(super) fn check_download(present: &Recipe, offered: &Recipe, drops_site: bool) -> Result<()> {
+    let Recipe { version, variant, origin } = present;
+    match origin.has_site {
+        _ if drops_site => {}
+        Some(false) => {}
+        Some(true) => bail!(
+            "{version} has your own additions: keep them with --build and --site, or drop them with --no-site"
+        ),
+        None => bail!(
+            "{version} does not record whether it was built with --site: use --build, or add --no-site"
+        ),
+    }
+    let new = offered.variant;
+    for (differs, what) in [
+        (new.architecture != variant.architecture, "architecture"),
+        (new.debian != variant.debian, "release of Debian"),
+        (new.kernel != variant.kernel, "kind of kernel"),
+    ] {
+        ensure!(
+            !differs,
+            "the download has another {what} than {version}: use --build, or name another address with --from"
+        );
+    }
+    ensure!(
+        offered.origin.epoch >= origin.epoch,
+        "Trilith's sources in the download are from {}, and those of {version} from {}: wait for a newer download, because \
+         older programs may be unable to read the cluster's data",
+        utc::format(offered.origin.epoch),
+        utc::format(origin.epoch)
+    );
+    Ok(())
 }

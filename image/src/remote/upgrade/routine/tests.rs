@@ -1,10 +1,14 @@
 use std::fmt::Write as _;
 
 use trilith_cluster::rollout::View;
+use trilith_common::builds::{Origin, Variant};
+use trilith_common::debian::Debian;
+use trilith_common::kernel::Kernel;
+use trilith_types::architecture::Architecture;
 use trilith_types::names::Channel;
 use trilith_types::yaml;
 
-use super::plan::{check_site, has_begun, next_version};
+use super::plan::{Recipe, check_download, check_site, has_begun, next_version};
 use super::*;
 use crate::release::publisher::Published;
 use crate::remote::upgrade::upload::ensure_no_rollout;
@@ -188,6 +192,48 @@ fn additions_are_never_dropped_without_a_decision() {
     let accepts = |has_site, is_decided| check_site(&version("1"), has_site, is_decided).is_ok();
     assert!(accepts(Some(false), false) && accepts(Some(true), true) && accepts(None, true));
     assert!(!accepts(Some(true), false) && !accepts(None, false));
+}
+
+#[test]
+fn only_a_release_that_a_node_needs_and_the_folder_lacks_is_downloaded() {
+    let needs = |running, published, offered| {
+        decide(running, "", published, |it| it.needs_download(&version("2"), &version(offered)))
+    };
+    assert_eq!(needs(&[(1, "2")], &[], "3"), Ok(true));
+    assert_eq!(needs(&[(1, "2")], &[], "2"), Ok(false));
+    assert_eq!(needs(&[(1, "1"), (2, "2")], &[], "2"), Ok(true));
+    assert_eq!(needs(&[(1, "1")], &["2 stable"], "2"), Ok(false));
+    assert!(needs(&[(1, "2")], &[], "1").unwrap_err().contains("is older than"));
+}
+
+#[test]
+fn a_download_keeps_additions_variant_and_sources_of_the_running_release() {
+    let offered = Recipe {
+        version: version("2"),
+        variant: Variant {
+            debian: Debian::Trixie,
+            kernel: Kernel::Stable,
+            architecture: Architecture::Amd64,
+        },
+        origin: Origin { epoch: 100, has_site: Some(false) },
+    };
+    let refusal = |change: fn(&mut Recipe), drops_site| {
+        let mut present = Recipe { version: version("1"), ..offered.clone() };
+        change(&mut present);
+        let error = check_download(&present, &offered, drops_site).err();
+        error.map(|it| it.to_string()).unwrap_or_default()
+    };
+    assert_eq!(refusal(|_| {}, false), "");
+    assert_eq!(refusal(|it| it.origin.epoch = 99, false), "");
+    assert_eq!(refusal(|it| it.origin.has_site = Some(true), true), "");
+    assert!(refusal(|it| it.origin.has_site = Some(true), false).contains("your own additions"));
+    assert!(refusal(|it| it.origin.has_site = None, false).contains("does not record"));
+    assert!(refusal(|it| it.origin.epoch = 101, true).contains("older programs"));
+    assert!(refusal(|it| it.variant.debian = Debian::Forky, true).contains("of Debian"));
+    assert!(refusal(|it| it.variant.kernel = Kernel::Backports, true).contains("kernel"));
+    assert!(
+        refusal(|it| it.variant.architecture = Architecture::Arm64, true).contains("architecture")
+    );
 }
 
 #[test]
