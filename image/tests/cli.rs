@@ -301,6 +301,9 @@ fn the_command_of_the_timer_opens_the_keys_without_a_terminal() {
     );
     let unit = include_str!("../package/trilith-upgrade@.service");
     let line = unit.lines().find_map(|it| it.strip_prefix("ExecStart=/usr/bin/trilith ")).unwrap();
+    let method = unit.lines().find_map(|it| it.strip_prefix("Environment=METHOD=")).unwrap();
+    assert_eq!(method, "--build", "a site without METHOD keeps building");
+    let line = line.replace("$METHOD", method);
     let options = "--cluster attic/cluster.yaml --identity identity --keep 4 --operator none.pem";
     let mut command = Command::new(env!("CARGO_BIN_EXE_trilith"));
     command.args(line.replace("$OPTIONS", options).split(' ')).current_dir(&secrets.folder);
