@@ -132,20 +132,8 @@ pub fn ceph(config: &Config, id: NodeId, secrets: &NodeSecrets) -> ceph::Desired
 
 /// The disks that carry OSDs on the node.
 pub fn osds(config: &Config, id: NodeId, secrets: &NodeSecrets) -> osds::Desired {
-    let node = config.node(id);
-    let rules = node.into_iter().flat_map(|node| &node.osds).map(osds::Rule::of).collect();
-    let system =
-        node.and_then(|node| node.system_disk.as_ref().or(node.var_disk.as_ref())).cloned();
-    let mirror = node.and_then(|node| node.mirror_disk.clone());
-    let name = node.map_or_default(|node| node.name.to_string());
-    osds::Desired {
-        cluster: secrets.ceph.fsid.clone(),
-        node: id.into(),
-        name,
-        rules,
-        system,
-        mirror,
-    }
+    let rules = config.node(id).map_or_default(osds::Desired::of);
+    osds::Desired { cluster: secrets.ceph.fsid.clone(), node: id.into(), ..rules }
 }
 
 /// Ceph's pools, monitors and the capabilities of its clients, the same for every node: one pool for the disks of VMs,

@@ -15,6 +15,7 @@ pub mod ports; // ports of all services
 pub mod quorum; // forming, joining and restarting a service that keeps a quorum
 pub mod reach; // what a node must reach after a change of its network
 pub mod render; // configuration files of the services
+pub mod room; // what a cluster leaves for VMs
 pub mod services; // units that run on a node, and the files that they read
 pub mod var_space; // free space in /var
 pub mod vm_networks; // bridges, tunnels and rules for the networks of VMs

@@ -39,7 +39,7 @@ pub struct Division {
 
 /// The device class of the OSDs that a rule creates. If the rule gives none, Ceph distinguishes only hard disks and
 /// other disks.
-fn class(given: Option<DiskKind>, disk: Option<DiskKind>) -> Option<DiskKind> {
+pub fn class(given: Option<DiskKind>, disk: Option<DiskKind>) -> Option<DiskKind> {
     given.or(disk.map(|kind| match kind {
         DiskKind::Hdd => DiskKind::Hdd,
         DiskKind::Ssd | DiskKind::Nvme => DiskKind::Ssd,

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use trilith_config::cluster_file::{DiskKind, DiskSelector, Osd};
+use trilith_config::cluster_file::{DiskKind, DiskSelector, Node, Osd};
 use trilith_lifecycle::disks::Block;
 use trilith_types::problem::problem;
 use trilith_types::status::values::{self, OsdState};
@@ -182,6 +182,23 @@ impl Observed {
 }
 
 impl Desired {
+    /// The rules of a node, without the cluster's identity.
+    pub(crate) fn of(node: &Node) -> Self {
+        Self {
+            cluster: String::new(),
+            node: node.id.into(),
+            name: node.name.to_string(),
+            rules: node.osds.iter().map(Rule::of).collect(),
+            system: node.system_disk.as_ref().or(node.var_disk.as_ref()).cloned(),
+            mirror: node.mirror_disk.clone(),
+        }
+    }
+
+    /// The requests that the rules make for these disks, by the kernel's names.
+    pub(crate) fn requests(&self, disks: BTreeMap<String, Block>) -> BTreeMap<String, Request> {
+        choose::choose(self, &Observed { disks, ..Observed::default() }, &mut Vec::new())
+    }
+
     /// The command that replaces a disk.
     fn replace(&self, disk: &Identity) -> String {
         format!("trilith node {} disk replace {}", self.name, disk.name)

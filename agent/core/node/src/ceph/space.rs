@@ -20,6 +20,7 @@ pub use answer::{RESERVE_KEY, questions};
 use spread::Spread;
 
 mod answer; // answers of the monitors
+pub(crate) mod planned; // the space that a cluster file will have
 pub mod sample; // such answers for tests and the simulator
 mod spread; // the part of a pool on each OSD
 #[cfg(test)]
