@@ -1,5 +1,6 @@
 //! What is left for VMs, as text.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -58,7 +59,7 @@ impl SafeSpace {
 /// The amounts of nodes, the largest first: `20 on each of hv1, hv2; 8 on hv3`.
 fn grouped(amounts: &BTreeMap<String, u64>, show: fn(u64) -> String) -> String {
     let mut sorted: Vec<(&u64, &String)> = amounts.iter().map(|(name, it)| (it, name)).collect();
-    sorted.sort_by(|one, other| other.0.cmp(one.0));
+    sorted.sort_by_key(|(amount, _)| Reverse(**amount));
     // The memory of equal servers differs by a few pages, so the texts are compared.
     let groups: Vec<_> = sorted.chunk_by(|one, other| show(*one.0) == show(*other.0)).collect();
     if groups.len() > NAMED
