@@ -1,5 +1,6 @@
 //! `trilith config`: checks and explains the cluster file.
 
+mod explain; // what is left for VMs, and the derived values of a node
 mod render; // formats problems for a terminal
 
 use std::io::{Read as _, Write as _};
@@ -9,10 +10,9 @@ use anyhow::{Context as _, bail};
 use clap::Subcommand;
 use serde::Serialize;
 use trilith_config::cluster_file::{self, Checked, Problem, Severity};
-use trilith_node::explain;
 
-use super::{ClusterFile, ClusterOption, import, nodes, site_certificate};
-use crate::exit::{self, Exit, ReaderGone};
+use super::{ClusterOption, import, site_certificate};
+use crate::exit::{Exit, ReaderGone};
 
 /// Check and explain the cluster file.
 #[derive(Debug, Subcommand)]
@@ -28,17 +28,7 @@ pub(crate) enum Command {
         #[arg(long)]
         json: bool,
     },
-    /// Show every derived value of a node, and what it follows from.
-    Explain {
-        #[command(flatten)]
-        cluster: ClusterFile,
-        /// ID or name of the node.
-        #[arg(long, value_name = "NODE")]
-        node: String,
-        /// Print JSON.
-        #[arg(long)]
-        json: bool,
-    },
+    Explain(explain::Options),
     /// Print the JSON Schema of the cluster file, for editors.
     Schema,
     #[command(subcommand)]
@@ -52,7 +42,7 @@ pub(crate) fn run(command: Command) -> anyhow::Result<Exit> {
             check(&[cluster.path().to_owned()], json)
         }
         Command::Check { files, json, .. } => check(&files, json),
-        Command::Explain { cluster, node, json } => explain(cluster.path(), &node, json),
+        Command::Explain(options) => explain::run(&options),
         Command::Schema => schema(),
         Command::Import(command) => import::run(&command),
     }
@@ -168,28 +158,6 @@ fn summary(report: &Report) -> String {
             config.coordinators.len()
         ),
     }
-}
-
-fn explain(file: &Path, node: &str, json: bool) -> anyhow::Result<Exit> {
-    let text = read(file)?;
-    let config = match cluster_file::load(&text) {
-        Ok(config) => config,
-        Err(problems) => {
-            complain(file, &text, &problems)?;
-            return Ok(Exit::BadConfig);
-        }
-    };
-    let node = match nodes::find(&config, file, node) {
-        Ok(node) => node.id,
-        Err(reason) => return Ok(exit::usage(&reason)),
-    };
-    let explanation = explain::explain(&config, node).context("the node has no explanation")?;
-    if json {
-        print(&format!("{}\n", serde_json::to_string_pretty(&explanation)?))?;
-    } else {
-        print(&render::explanation(&explanation))?;
-    }
-    Ok(Exit::Ok)
 }
 
 fn schema() -> anyhow::Result<Exit> {

@@ -48,6 +48,15 @@ pub struct Fact {
     pub because: String,
 }
 
+impl Explanation {
+    /// The same without the long list of units and files.
+    #[must_use]
+    pub fn without_files(mut self) -> Self {
+        self.sections.retain(|section| section.title != host::UNITS_AND_FILES);
+        self
+    }
+}
+
 /// Explains a node; `None` if the cluster has no such node.
 pub fn explain(config: &Config, id: NodeId) -> Option<Explanation> {
     let node = config.node(id)?;

@@ -11,7 +11,8 @@ use trilith_config::cluster_file::{self, Checked};
 use trilith_golden::{Case, compare, repository};
 use trilith_node::explain::explain;
 
-use super::{nodes, render};
+use super::render;
+use crate::cluster::nodes;
 
 /// Returns a folder below `tests/clusters` of the repository.
 fn folder(name: &str) -> PathBuf {

@@ -29,6 +29,9 @@ fn route(config: &Config, route: &Route) -> Fact {
     fact(destination.to_string(), format!("{via}on {link}{mtu}"), because)
 }
 
+/// The title of the section of [`services()`].
+pub(super) const UNITS_AND_FILES: &str = "units and files";
+
 /// Explains the units that the agent starts and the files that it writes.
 pub(super) fn services(config: &Config, id: NodeId) -> Option<Section> {
     let desired = desired::services_outline(config, id)?;
@@ -48,5 +51,5 @@ pub(super) fn services(config: &Config, id: NodeId) -> Option<Section> {
         fact("file", format!("{path}, mode {mode:04o}, {owner}"), because)
     });
     let facts: Vec<Fact> = units.chain(instances).chain(files).collect();
-    (!facts.is_empty()).then(|| section("units and files", facts))
+    (!facts.is_empty()).then(|| section(UNITS_AND_FILES, facts))
 }
