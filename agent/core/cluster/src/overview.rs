@@ -36,6 +36,7 @@ mod recovery; // a missing or unconfirmed recovery code
 mod resilience; // whether a node may fail now
 mod services; // quorums of the coordinators, and the data in Ceph
 mod space; // pools without free space
+pub mod startup; // the start of newly installed nodes
 mod survivors; // fewer coordinators than in the cluster file
 #[cfg(test)]
 pub(super) mod tests;
