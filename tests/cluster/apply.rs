@@ -119,9 +119,10 @@ pub(crate) fn right_values_reach_every_node(lab: &Lab) -> Result<()> {
     })?;
     let (planned, text) = apply(lab, &["--plan"])?;
     ensure!(planned && text.contains("core: MTU 9000 becomes 8000"), "{text}");
+    ensure!(text.contains("left for VMs:\n") && !text.contains("unknown"), "{text}");
     let since = Instant::now();
     let (applied, text) = apply(lab, &[])?;
-    ensure!(applied, "{text}");
+    ensure!(applied && text.contains("next:\n  trilith status"), "{text}");
     say("4 nodes have a changed MTU, time server and SSH key", since);
     for node in lab.nodes() {
         let mtu = node.shell("cat /sys/class/net/eth1/mtu")?;

@@ -48,9 +48,13 @@ fn a_new_server_is_found_and_gets_its_node_bundle() -> Result<()> {
     ensure!(table.contains("\nhv1 "), "{table}");
     let plan = run(trilith(&computer, node.cluster(), "apply")?.arg("--plan"))?;
     ensure!(plan.contains("new servers:") && plan.contains("\nhv1 "), "{plan}");
+    ensure!(
+        plan.contains("left for VMs:\n") && plan.contains(" on hv1; unknown elsewhere"),
+        "{plan}"
+    );
     let unasked = run(trilith(&computer, node.cluster(), "apply")?.arg("--yes"));
     ensure!(unasked.is_err_and(|error| format!("{error:#}").contains("add --install")));
-    run(trilith(&computer, node.cluster(), "apply")?.args(["--yes", "--install"]))?;
+    run(trilith(&computer, node.cluster(), "apply")?.args(["--yes", "--install", "--detach"]))?;
     agent.until("network: converged")?;
     ensure!(sh("ip -brief address show dev nic0")?.contains("10.10.0.1/24"));
     let open = sh("nft list set inet trilith discover")?;

@@ -51,8 +51,9 @@ fn a_disc_without_bundles_boots_the_installed_disk() -> Result<()> {
     let mut node = Node::switch_on(Hardware::assemble(spec)?, &cluster, 1)?;
     let console = node.console();
     console.wait("waiting to be found by `trilith discover`", BOOT)?;
-    let text =
-        console.until("it is installed", REACTION, || run(&mut cluster.apply(&["--install"])?))?;
+    let text = console.until("it is installed", REACTION, || {
+        run(&mut cluster.apply(&["--install", "--detach"])?)
+    })?;
     ensure!(text.contains("new servers:"), "{text}");
     node.machine().wait_reset(BOOT)?;
     node.wait_booted()?;

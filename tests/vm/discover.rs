@@ -118,7 +118,8 @@ fn install(cluster: &Cluster, servers: &mut [Machine]) -> Result<()> {
     for server in servers.iter_mut() {
         server.qmp().forget_events();
     }
-    let (applied, text) = attempt(&mut cluster.apply(&["--install"])?)?;
+    // The monitors do not run here (`IDLE`), so the command would wait for them.
+    let (applied, text) = attempt(&mut cluster.apply(&["--install", "--detach"])?)?;
     eprintln!("{text}");
     let restarts = |name: &&str| text.contains(&format!("{name}: restarts"));
     ensure!(applied && NAMES.iter().all(restarts), "not all servers are installed");

@@ -143,7 +143,7 @@ fn refused(cluster: &Cluster, disk: &Path, before: SystemTime) -> Result<()> {
 }
 
 fn installed(cluster: &Cluster) -> Result<()> {
-    let (is_done, text) = apply(cluster, &["--install"])?;
+    let (is_done, text) = apply(cluster, &["--install", "--detach"])?;
     ensure!(is_done, "the command has failed");
     has(&text, &[INSTALLED, "hv1: restarts"])
 }

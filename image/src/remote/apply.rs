@@ -3,6 +3,7 @@
 mod backup_key; // the key of the backups in a replacement of servers
 mod coordinators; // changes the list of coordinators step by step
 mod dns; // the records of VMs leave before their section
+mod finish; // waits for new nodes, and names problems and the next commands
 mod hold; // no fence while links change
 mod install; // installs servers that wait to be found
 mod keepers; // protects the quorum of the keepers
@@ -14,6 +15,7 @@ mod pending; // bundles of nodes that do not answer
 mod removed; // nodes that leave the cluster file
 pub(crate) mod replace; // new secrets for those of a lost server
 mod review; // the plan, and its confirmation
+mod room; // what is left for VMs
 mod settle; // waits until a changed node works again
 pub(crate) mod survive; // a minority of the coordinators continues alone
 
@@ -38,6 +40,7 @@ use crate::cluster::{Access, Cluster, ClusterFile, Unlocked, config};
 use crate::exit::{self, Exit};
 use crate::progress::Progress;
 use crate::remote::node::agent::Refusal;
+use finish::{Next, SEE_STATUS};
 use install::NewServers;
 use nodes::{Answer, Present, Way, each, then};
 use review::Review;
@@ -70,13 +73,15 @@ const TOGETHER: u64 = 5;
 /// no write to ZooKeeper, Postgres or Ceph is lost.
 ///
 /// New servers that `trilith discover` finds, and that the cluster file names,
-/// are installed before, after a question of their own.
+/// are installed before, after a question of their own. The command then waits
+/// until they work. At the end it names the remaining problems and the next
+/// command.
 #[expect(clippy::struct_excessive_bools, reason = "flags of a command line")]
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     #[command(flatten)]
     cluster: ClusterFile,
-    /// Show what will change, and change nothing.
+    /// Show what will be left for VMs and what will change, and change nothing.
     #[arg(long)]
     plan: bool,
     /// Change a coordinator even if all VMs could be paused meanwhile.
@@ -96,6 +101,9 @@ pub(crate) struct Options {
     /// --yes does not answer.
     #[arg(long)]
     install: bool,
+    /// Do not wait until installed servers have restarted and work.
+    #[arg(long)]
+    detach: bool,
     /// Print the plan in JSON.
     #[arg(long)]
     json: bool,
@@ -114,13 +122,16 @@ pub(crate) fn run(options: &Options) -> Result<Exit> {
         Ok(unlocked) => unlocked,
         Err(exit) => return Ok(exit),
     };
-    let mut exit = apply(&cluster, &mut unlocked, options)?;
+    let (mut exit, next) = apply(&cluster, &mut unlocked, options)?;
     if exit == Exit::Ok && unlocked.has_lost_operators() {
         exit = lost::end(&cluster, &mut unlocked, options)?;
     }
     if exit == Exit::Ok && !plan {
         back_up(&cluster, &unlocked, &access.path(options.cluster.path())?)?;
         lost_keys::replace(&cluster, &unlocked, options.yes)?;
+        if let Some(next) = next {
+            finish::suggest(&cluster, next);
+        }
     }
     Ok(exit)
 }
@@ -134,7 +145,12 @@ fn back_up(cluster: &Cluster, unlocked: &Unlocked<'_>, secrets: &Path) -> Result
     super::backup::store_files(cluster.clone(), unlocked.admin()?, secrets)
 }
 
-fn apply(cluster: &Cluster, unlocked: &mut Unlocked<'_>, options: &Options) -> Result<Exit> {
+/// Shows the plan, and carries it out. Returns the next commands as well, if it has changed something.
+fn apply(
+    cluster: &Cluster,
+    unlocked: &mut Unlocked<'_>,
+    options: &Options,
+) -> Result<(Exit, Option<Next>)> {
     if let Some(replacement) = unlocked.replacement() {
         bail!(replacement.unfinished());
     }
@@ -151,37 +167,55 @@ fn apply(cluster: &Cluster, unlocked: &mut Unlocked<'_>, options: &Options) -> R
         change.refusals.extend(refusal);
     }
     let review = Review::of(cluster, change.as_ref(), &new, unlocked);
+    let left = (options.plan || !new.is_empty())
+        .then(|| room::left(&cluster.config, change.as_ref(), &new));
     config::print(&if options.json {
-        format!("{:#}\n", review.json(change.as_ref(), &new))
+        let mut plan = review.json(change.as_ref(), &new);
+        plan["left_for_vms"] = serde_json::to_value(left)?;
+        format!("{plan:#}\n")
     } else {
+        let left = left.map_or_default(|left| left.to_string());
         let nodes = change.as_ref().map_or_else(|| new.missing(&cluster.config), Change::text);
-        [review.text(), new.text(&cluster.config), nodes, review.losses()].concat()
+        [left, review.text(), new.text(&cluster.config), nodes, review.losses()].concat()
     })?;
     if change.as_ref().is_some_and(|change| !change.refusals.is_empty()) {
-        return Ok(Exit::Failed);
+        return Ok((Exit::Failed, None));
     }
     if options.plan {
-        return Ok(Exit::Ok);
+        return Ok((Exit::Ok, None));
     }
     new.confirm(options.install)?;
     review.confirm(options.yes)?;
     let files = change.iter().flat_map(|change| change.present.values());
     unlocked.note_removed_nodes(files.flat_map(|node| node.config.nodes.keys().copied()));
-    if !new.install(unlocked)? {
-        return Ok(Exit::Failed);
-    }
-    let change = change.filter(|change| !(change.stages.is_empty() && change.away.is_empty()));
-    let Some(change) = change else { return Ok(Exit::Ok) };
     let progress = Progress::start();
-    if change.steps.is_empty() {
-        let spares_keepers = !options.ignore_keepers;
-        return Change { spares_keepers, ..change }.carry_out(unlocked, &progress);
+    if !new.install(unlocked, &progress)? {
+        return Ok((Exit::Failed, None));
     }
-    if !coordinators::carry_out(cluster, &change.steps, unlocked, &progress)? {
-        return Ok(Exit::Failed);
+    let mut change = change.filter(|change| !(change.stages.is_empty() && change.away.is_empty()));
+    if let Some(change) = &mut change {
+        if change.steps.is_empty() {
+            change.spares_keepers = !options.ignore_keepers;
+        } else if coordinators::carry_out(cluster, &change.steps, unlocked, &progress)? {
+            // The other nodes follow.
+            *change = Change::find(cluster, unlocked)?.without(&new);
+        } else {
+            return Ok((Exit::Failed, None));
+        }
+        let exit = change.carry_out(unlocked, &progress)?;
+        if exit != Exit::Ok {
+            return Ok((exit, None));
+        }
     }
-    // The other nodes follow.
-    Change::find(cluster, unlocked)?.without(&new).carry_out(unlocked, &progress)
+    let next = if new.is_empty() {
+        change.iter().for_each(Change::name_problems);
+        change.is_some().then_some(SEE_STATUS)
+    } else if options.detach {
+        Some(SEE_STATUS)
+    } else {
+        Some(finish::wait(cluster, &new, &unlocked.admin()?, &progress)?)
+    };
+    Ok((Exit::Ok, next))
 }
 
 /// What changes on all nodes.

@@ -27,6 +27,7 @@ use trilith_cluster::vms::api::PORT;
 use trilith_config::cluster_file::{Config, Node};
 use trilith_config::edition::Edition;
 use trilith_config::operators;
+use trilith_config::secrets::Secret;
 use trilith_endpoints::{
     self as endpoints, Declaration as _, get_availability, get_observations, list_jobs,
     list_replicas,
@@ -94,9 +95,19 @@ pub(crate) fn run(options: &Options) -> Result<Exit> {
         Err(exit) => return Ok(exit),
     };
     let operator = credential(path, options.operator.as_deref(), (&cluster, &options.access))?;
-    let tls = [agent::connector(&operator)?, agent::api_connector(&operator)?];
+    let answers = asker(path, &cluster.config, &operator)?;
+    show(options, || Ok(overview(&answers()?)))
+}
+
+/// Returns a function that asks all nodes of the cluster file at this path.
+pub(super) fn asker(
+    path: &Path,
+    config: &Config,
+    operator: &Secret,
+) -> Result<impl Fn() -> Result<Answers>> {
+    let tls = [agent::connector(operator)?, agent::api_connector(operator)?];
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    show(options, || Ok(overview(&runtime.block_on(ask(path, &cluster.config, &tls))?)))
+    Ok(move || runtime.block_on(ask(path, config, &tls)))
 }
 
 /// Prints one overview, or with `--watch` one after the other.

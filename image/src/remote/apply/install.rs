@@ -10,6 +10,7 @@ use trilith_config::cluster_file::Config;
 use trilith_config::secrets::Secret;
 use trilith_lifecycle::install::progress::{Kind, is_complete};
 use trilith_node::diagnosis::STATUS;
+use trilith_node::room::Hardware;
 use trilith_protocol::discover::{BUNDLE, Found, HOST, leftovers, table};
 use trilith_types::names::NodeId;
 use trilith_types::status::NodeStatus;
@@ -88,6 +89,12 @@ impl NewServers {
         self.ids.contains(&id)
     }
 
+    /// Their hardware, by the IDs of their nodes.
+    pub(super) fn hardware(&self) -> impl Iterator<Item = (NodeId, Hardware)> {
+        let servers = self.found.iter().map(|found| &found.server);
+        self.ids.iter().copied().zip(servers.map(|it| Hardware::of(it.memory, it.cpus, &it.disks)))
+    }
+
     /// The plan as text.
     pub(super) fn text(&self, config: &Config) -> String {
         if self.is_empty() {
@@ -132,11 +139,11 @@ impl NewServers {
 
     /// Sends all servers their bundles, and waits for the end of the installation. Returns whether
     /// all servers are installed.
-    pub(super) fn install(&self, unlocked: &mut Unlocked<'_>) -> Result<bool> {
+    pub(super) fn install(&self, unlocked: &mut Unlocked<'_>, progress: &Progress) -> Result<bool> {
         if self.is_empty() {
             return Ok(true);
         }
-        let (progress, operator) = (Progress::start(), unlocked.admin()?);
+        let operator = unlocked.admin()?;
         let bundles: BTreeMap<NodeId, Secret> = unlocked.bundles(&self.ids)?.into_iter().collect();
         let servers = self.ids.iter().zip(self.found.iter().zip(&self.names));
         let servers = servers.filter_map(|(id, server)| Some((*id, (server, bundles.get(id)?))));
@@ -147,9 +154,6 @@ impl NewServers {
         let failed: Vec<String> = results.into_values().filter_map(Result::err).collect();
         for reason in &failed {
             exit::note(reason);
-        }
-        if failed.is_empty() {
-            exit::note("`trilith status` shows how the new nodes start");
         }
         Ok(failed.is_empty())
     }

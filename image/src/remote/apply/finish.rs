@@ -1,0 +1,135 @@
+//! The end of the command: waits for new nodes, and names the remaining problems and the next commands.
+
+use std::thread::sleep;
+use std::time::{Duration, Instant, UNIX_EPOCH};
+
+use anyhow::Result;
+use trilith_cluster::overview::startup::{Startup, Verdict, next_commands};
+use trilith_cluster::overview::{Answer, Answers, Asked, Observations, overview};
+use trilith_cluster::problems::{Attention, Cause, line};
+use trilith_config::cluster_file::Node;
+use trilith_config::secrets::Secret;
+use trilith_node::diagnosis::STATUS;
+
+use super::Change;
+use super::install::NewServers;
+use super::nodes::each;
+use crate::cluster::{Cluster, file};
+use crate::exit;
+use crate::progress::Progress;
+use crate::remote::status::asker;
+
+/// The pause between two overviews. Nodes that reboot cannot announce their return.
+const PERIOD: Duration = Duration::from_secs(2);
+/// The time after which a wait without news shows that it goes on.
+const REMINDER: Duration = Duration::from_mins(1);
+/// The most problems that are named.
+const NAMED: usize = 5;
+
+/// The commands to suggest, without `trilith`.
+pub(super) type Next = &'static [&'static str];
+
+/// The suggestion if there is no better one.
+pub(super) const SEE_STATUS: Next = &["status"];
+
+/// Waits until the new nodes work, or make no more progress. They are installed in both cases.
+pub(super) fn wait(
+    cluster: &Cluster,
+    new: &NewServers,
+    operator: &Secret,
+    progress: &Progress,
+) -> Result<Next> {
+    let ask = asker(&cluster.file, &cluster.config, operator)?;
+    let nodes = cluster.config.nodes.values().filter(|node| new.has(node.id));
+    let mut startup =
+        Startup::new(nodes.map(|node| (node.id, node.reserve.osds.total())).collect());
+    progress.step("the new nodes start; they go on if you stop this command");
+    let (begin, mut shown) = (Instant::now(), Instant::now());
+    loop {
+        let answers = ask()?;
+        let overview = overview(&answers);
+        match startup.judge(&answers, &overview, begin.elapsed()) {
+            Verdict::Wait { open, news } => {
+                if !news.is_empty() {
+                    progress.step(&format!("waiting until {}", some_of(&news)));
+                    shown = Instant::now();
+                } else if !open.is_empty() && shown.elapsed() > REMINDER {
+                    progress.step(&format!("still waiting until {}", some_of(&open)));
+                    shown = Instant::now();
+                }
+                sleep(PERIOD);
+                continue;
+            }
+            Verdict::Stalled(open) => {
+                progress
+                    .step(&format!("no more progress: gave up waiting until {}", some_of(&open)));
+            }
+            Verdict::Done if overview.attention.is_empty() => {
+                progress.step(&line(&overview.headline))
+            }
+            Verdict::Done => progress.step("the new nodes have started"),
+        }
+        name(&overview.attention);
+        return Ok(next_commands(&overview));
+    }
+}
+
+/// Joins the first texts, and counts the others.
+fn some_of(texts: &[String]) -> String {
+    match texts.split_at_checked(NAMED) {
+        Some((first, more @ [_, ..])) => format!("{}, and {} more", first.join(", "), more.len()),
+        _ => texts.join(", "),
+    }
+}
+
+impl Change<'_> {
+    /// Names the problems that the agents report after the change. The monitors are not asked, because they still have
+    /// those that the change has just mended. Nor are the nodes that the plan has named as away.
+    pub(super) fn name_problems(&self) {
+        let ask = |node: &Node| {
+            let way = self.ways.get(&node.id).filter(|_| self.present.contains_key(&node.id));
+            let answer = match way.map(|way| way.get(&self.operator, STATUS)) {
+                Some(Ok(status)) => Answer::Status { status, edition: None },
+                Some(Err(_)) | None => Answer::Silent(String::new()),
+            };
+            let coordinator = self.after.coordinators.contains(&node.id);
+            Asked { name: node.name.clone(), coordinator, witness: node.witness, answer }
+        };
+        let nodes = each(self.after.nodes.values().map(|it| (it.id, it)), ask);
+        let answers = Answers {
+            cluster: self.after.name.clone(),
+            now: UNIX_EPOCH.elapsed().map_or(0, |it| it.as_secs()),
+            nodes,
+            view: None,
+            availability: None,
+            backups: Vec::new(),
+            replicas: Vec::new(),
+            observed: Observations::default(),
+            is_inside: false,
+            options: file::typed(&self.cluster.file),
+        };
+        let mut problems = overview(&answers).attention;
+        problems.retain(|it| it.subject.is_some() || it.cause == Cause::Quorum);
+        name(&problems);
+    }
+}
+
+/// Prints the most urgent problems, each with its remedy.
+fn name(problems: &[Attention]) {
+    if problems.is_empty() {
+        return;
+    }
+    let shown = |it: &Attention| format!("{}\n    try: {}", line(&it.text), line(&it.help));
+    let mut lines: Vec<String> = problems.iter().take(NAMED).map(shown).collect();
+    if problems.len() > NAMED {
+        lines.push(format!("{} more, which `trilith status` shows", problems.len() - NAMED));
+    }
+    exit::note(&format!("these problems remain:\n  {}", lines.join("\n  ")));
+}
+
+/// Prints the next commands.
+pub(super) fn suggest(cluster: &Cluster, next: Next) {
+    let options = file::typed(&cluster.file);
+    let lines: Vec<String> = next.iter().map(|it| format!("trilith {it}{options}")).collect();
+    exit::note(&format!("next:\n  {}", lines.join("\n  ")));
+}
