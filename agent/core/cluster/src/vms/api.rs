@@ -8,6 +8,7 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use trilith_types::architecture::Architecture;
 use trilith_types::names::{
     ClusterName, ImageName, LabelKey, LabelValue, NodeId, NodeName, SnapshotName, SshKey, VmId,
     VmName, VolumeName,
@@ -46,6 +47,10 @@ pub struct About {
     /// The release that the node runs; missing if it was not booted from an image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub release: Option<String>,
+    /// The architecture of the nodes and VMs, `amd64` or `arm64`; missing up to release 0.3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
+    pub architecture: Option<Architecture>,
     /// What the node can do: `vms`, `images`, `consoles`, `screens`, `events`, `tasks`, `templates`; `trash`, `volumes`, `timeouts` and `copies` if
     /// all nodes know them; and on coordinators `changes`. Other nodes redirect changes to a coordinator.
     pub can: Vec<String>,

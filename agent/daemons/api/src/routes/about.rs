@@ -7,6 +7,7 @@ use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse as _, Response};
 use trilith_cluster::vms::api::About;
+use trilith_types::architecture::Architecture;
 
 use crate::api::Shared;
 use crate::failure::Failure;
@@ -37,6 +38,7 @@ pub(crate) async fn get(State(api): State<Shared>) -> Result<Json<About>, Failur
         cluster: api.settings.cluster.clone(),
         node: own.name.clone(),
         release: api.release.clone(),
+        architecture: Some(Architecture::NATIVE),
         can: can.map(str::to_owned).collect(),
     }))
 }

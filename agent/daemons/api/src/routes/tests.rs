@@ -12,6 +12,7 @@ use trilith_cluster::records::{Key, Snapshot, Versioned};
 use trilith_cluster::vms::{NodeVms, Vm};
 use trilith_config::operators::{Operator, Right};
 use trilith_node::render::api::settings::Settings;
+use trilith_types::architecture::Architecture;
 use trilith_types::names::NodeId;
 
 use super::all;
@@ -160,10 +161,9 @@ async fn strangers_see_only_the_cluster() {
         "copies",
         "changes"
     ]);
-    assert_eq!(
-        (status, about),
-        (StatusCode::OK, json!({"cluster": "attic", "node": "hv1", "can": can}))
-    );
+    let native = Architecture::NATIVE;
+    let expected = json!({"cluster": "attic", "node": "hv1", "architecture": native, "can": can});
+    assert_eq!((status, about), (StatusCode::OK, expected));
     for path in ["/v1/vms", "/v1/nodes", "/v1/openapi.json", "/other"] {
         let (status, headers, problem) = ask(1, None, get(path)).await;
         assert_eq!(status, StatusCode::UNAUTHORIZED, "{path}");
