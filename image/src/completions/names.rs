@@ -13,6 +13,7 @@ use trilith_endpoints as endpoints;
 
 use crate::cluster::{Cluster, file, operator};
 use crate::remote::api::Api;
+use crate::remote::image::catalog::Catalog;
 use crate::remote::login::store;
 
 /// The longest time for which a shell waits for the cluster.
@@ -23,6 +24,8 @@ const PATIENCE: Duration = Duration::from_secs(2);
 enum Kind {
     /// The nodes of the cluster file.
     Nodes,
+    /// The images that can be added by their name.
+    Catalog,
     Images,
     Shares,
     Templates,
@@ -49,6 +52,7 @@ fn kind(command: (&str, &str), argument: &Arg) -> Option<Kind> {
     let value = argument.get_value_names().and_then(<[_]>::first).map_or("", |name| name.as_str());
     match (command, argument.get_id().as_str(), value) {
         ((_, "node"), "node", _) | (_, _, "NODE") => Some(Kind::Nodes),
+        (("image", "add"), "name", _) => Some(Kind::Catalog),
         (("image", "show" | "delete"), "name", _) | (_, _, "IMAGE") => Some(Kind::Images),
         (("share", "show" | "secret" | "set" | "resize" | "delete"), "name", _) => {
             Some(Kind::Shares)
@@ -76,6 +80,10 @@ fn candidates(kind: Kind) -> Vec<CompletionCandidate> {
 fn names(kind: Kind) -> Option<Vec<String>> {
     let words: Vec<String> =
         env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
+    if kind == Kind::Catalog {
+        let catalog = Catalog::without_cluster(option(&words, "--cluster").as_deref()).ok()?;
+        return Some(catalog.names().into_iter().map(str::to_owned).collect());
+    }
     let named = option(&words, "--login").map(|it| store::name(&it.to_string_lossy()));
     let means_file = ["--cluster", "--operator"].iter().any(|it| option(&words, it).is_some());
     if let Some(login) =
@@ -97,6 +105,7 @@ fn names(kind: Kind) -> Option<Vec<String>> {
 fn listed(api: &mut Api, kind: Kind) -> Option<Vec<String>> {
     let (list, call) = match kind {
         Kind::Nodes => ("nodes", endpoints::list_nodes().answered_by()),
+        Kind::Catalog => return None,
         Kind::Images => ("images", endpoints::list_images().answered_by()),
         Kind::Shares => ("shares", endpoints::list_shares().answered_by()),
         Kind::Templates => ("templates", endpoints::list_templates().answered_by()),
@@ -134,7 +143,7 @@ mod tests {
         assert_eq!([kind_of("vm", "stop", "names"), kind_of("vm", "clone", "from")], [vms, vms]);
         assert_eq!(
             [kind_of("vm", "create", "names"), kind_of("image", "add", "name")],
-            [None, None]
+            [None, Some(Kind::Catalog)]
         );
         assert_eq!(kind_of("vm", "create", "image"), Some(Kind::Images));
         assert_eq!(kind_of("vm", "create", "template"), Some(Kind::Templates));

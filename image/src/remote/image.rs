@@ -1,5 +1,6 @@
 //! `trilith image`: the images from which VMs are created.
 
+pub(crate) mod catalog; // the images that have a known address
 pub(super) mod disk; // finds the disk in a file
 pub(super) mod part; // sections of files, and temporary files
 pub(super) mod send; // uploads that can continue
@@ -11,7 +12,7 @@ use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
 use serde::de::DeserializeOwned;
 use trilith_cluster::vms::Image;
-use trilith_cluster::vms::api::ImageList;
+use trilith_cluster::vms::api::{About, ImageList};
 use trilith_cluster::vms::file::ImageEntry;
 use trilith_endpoints as endpoints;
 use trilith_node::diagnosis::table;
@@ -25,14 +26,16 @@ use crate::cluster::config;
 use crate::exit::{self, Exit};
 use crate::progress::Progress;
 use crate::terminal::confirmed;
+use catalog::Catalog;
 use disk::Disk;
 use part::Scratch;
-use source::Checksum;
+use source::{Checksum, OtherDigest};
 
 /// Add, list and delete the images from which VMs are created.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     Add(AddOptions),
+    Catalog(CatalogOptions),
     Fetch(FetchOptions),
     /// List all images.
     List(Output),
@@ -42,9 +45,12 @@ pub(crate) enum Command {
     Delete(DeleteOptions),
 }
 
-/// Add an image from a file or a web server.
+/// Add a known cloud image, or one from a file or a web server.
 ///
-/// The file is an ISO image or a disk in any format that QEMU reads, also
+/// A name from `trilith image catalog` needs no file: the download is checked
+/// with its publisher's digest.
+///
+/// A file is an ISO image or a disk in any format that QEMU reads, also
 /// compressed or in an archive such as an OVA. This computer downloads it and
 /// sends it to the cluster, so the nodes need no access to the Internet. After an
 /// interruption, the same command continues the upload.
@@ -53,13 +59,30 @@ pub(crate) struct AddOptions {
     /// Name of the new image, such as `debian-13`.
     #[arg(value_parser = name)]
     name: ImageName,
+    /// File, or its address on a web server [default: the address in the catalog]
+    #[arg(value_name = "FILE|URL")]
+    from: Option<String>,
     #[command(flatten)]
-    file: DiskFile,
+    content: Content,
     /// Print the image in JSON.
     #[arg(long)]
     json: bool,
     #[command(flatten)]
     reach: Reach,
+}
+
+/// List the cloud images that can be added by their name alone.
+///
+/// image-catalog.yaml adds and replaces entries. It lies beside the cluster file,
+/// or without one in ~/.config/trilith.
+#[derive(Debug, Args)]
+pub(crate) struct CatalogOptions {
+    /// Cluster file [default: cluster.yaml]
+    #[arg(long, value_name = "FILE")]
+    cluster: Option<PathBuf>,
+    /// Print JSON, with all addresses.
+    #[arg(long)]
+    json: bool,
 }
 
 /// The options of commands that send the file of a disk to the cluster.
@@ -68,6 +91,13 @@ pub(crate) struct DiskFile {
     /// File, or its address on a web server.
     #[arg(value_name = "FILE|URL")]
     from: String,
+    #[command(flatten)]
+    content: Content,
+}
+
+/// The options that describe the content of a file.
+#[derive(Debug, Clone, Args)]
+struct Content {
     /// Name of the disk in an archive that has several.
     #[arg(long, value_name = "NAME")]
     disk: Option<String>,
@@ -82,7 +112,7 @@ impl From<ImageEntry> for DiskFile {
     fn from(ImageEntry { from, disk, raw, sha256, sha512, .. }: ImageEntry) -> Self {
         let (sha256, sha512) =
             (sha256.map(|it| it.to_string()), sha512.map(|it| it.to_lowercase()));
-        Self { from, disk, raw, checksum: Checksum { sha256, sha512 } }
+        Self { from, content: Content { disk, raw, checksum: Checksum { sha256, sha512 } } }
     }
 }
 
@@ -102,11 +132,12 @@ impl DiskFile {
     }
 
     fn open(&self, scratch: &Scratch, progress: Progress) -> Result<Disk> {
-        let file = source::open(&self.from, &self.checksum, scratch, progress)?;
-        if self.raw {
+        let Content { disk, raw, checksum } = &self.content;
+        let file = source::open(&self.from, checksum, scratch, progress)?;
+        if *raw {
             return Ok(Disk { part: file.0, is_raw: true });
         }
-        Disk::find(file, self.disk.as_deref(), scratch, progress)
+        Disk::find(file, disk.as_deref(), scratch, progress)
     }
 }
 
@@ -150,6 +181,10 @@ pub(crate) struct DeleteOptions {
 pub(crate) fn run(command: &Command) -> Result<Exit> {
     match command {
         Command::Add(options) => options.reach.with(|api| add(api, options)),
+        Command::Catalog(CatalogOptions { cluster, json }) => {
+            let catalog = Catalog::without_cluster(cluster.as_deref())?;
+            print(&catalog.json(), *json, |_| catalog.table())
+        }
         Command::Fetch(FetchOptions { url, output, checksum }) => {
             let sha256 = source::fetch(url, checksum, output).with_context(|| url.clone())?;
             config::print(&format!("{}  {}\n", hex(&sha256), output.display()))?;
@@ -182,7 +217,7 @@ fn note_uploads(api: &mut Api) {
 }
 
 fn add(api: &mut Api, options: &AddOptions) -> Result<Exit> {
-    let AddOptions { name, file, json, reach: _ } = options;
+    let AddOptions { name, from, content, json, reach: _ } = options;
     let ImageList { images, .. } = api.get(&endpoints::list_images())?;
     // Before a file is downloaded and sent for nothing.
     if images.iter().any(|image| image.name == *name) {
@@ -190,10 +225,39 @@ fn add(api: &mut Api, options: &AddOptions) -> Result<Exit> {
         return Ok(Exit::Failed);
     }
     let progress = Progress::start();
-    let image: Image =
-        file.send(api, (&endpoints::add_image(name), Vec::new()), Digest::Sha256, progress)?;
+    let file = match from {
+        Some(from) => DiskFile { from: from.clone(), content: content.clone() },
+        None => look_up(api, name, content.clone(), progress)?,
+    };
+    let sent = file.send(api, (&endpoints::add_image(name), Vec::new()), Digest::Sha256, progress);
+    let image: Image = match sent {
+        Err(error) if error.is::<OtherDigest>() && !content.checksum.is_given() => {
+            let advice =
+                "nothing is added. The publisher may be replacing the image: try again later";
+            return Err(error.context(advice));
+        }
+        sent => sent?,
+    };
     progress.step(&format!("{name} is ready"));
     print(&image, *json, full)
+}
+
+/// Finds the file of an image in the catalog. It gets the publisher's digest, unless the command line has one.
+fn look_up(
+    api: &mut Api,
+    name: &ImageName,
+    mut content: Content,
+    progress: Progress,
+) -> Result<DiskFile> {
+    let catalog = Catalog::read(api.cluster_file())?;
+    let About { architecture, .. } = api.get(&endpoints::about())?;
+    let download = catalog.find(name, architecture)?;
+    if !content.checksum.is_given() {
+        progress.step(&format!("reading {}", download.checksums));
+        content.checksum = download.checksum()?;
+    }
+    progress.step(&format!("downloading {}", download.url));
+    Ok(DiskFile { from: download.url.to_string(), content })
 }
 
 fn delete(api: &mut Api, options: &DeleteOptions) -> Result<Exit> {

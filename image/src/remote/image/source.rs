@@ -25,9 +25,16 @@ use crate::release::block_on;
 const PIECE: usize = 256 << 10;
 /// Timeout of a connection to a web server, and of each of its packets.
 const SILENCE: Duration = Duration::from_secs(30);
+/// The size of the largest text that is downloaded, in bytes.
+const LONGEST_TEXT: usize = 8 << 20;
+
+/// The digest of a file, which differs from the expected one.
+#[derive(Debug, thiserror::Error)]
+#[error("the file is damaged, or another one: its digest is {0}")]
+pub(super) struct OtherDigest(String);
 
 /// The expected digest of the file.
-#[derive(Debug, Default, Args)]
+#[derive(Debug, Clone, Default, Args)]
 #[group(multiple = false)]
 pub(super) struct Checksum {
     /// Refuse a file with another SHA-256.
@@ -39,6 +46,10 @@ pub(super) struct Checksum {
 }
 
 impl Checksum {
+    pub(super) fn is_given(&self) -> bool {
+        self.sha256.is_some() || self.sha512.is_some()
+    }
+
     /// Compares a file with the expected digest. Returns its SHA-256.
     pub(super) fn verify(&self, part: &Part, progress: Progress) -> Result<[u8; 32]> {
         let (mut file, size) = (part.reader(0)?.into_inner(), part.size);
@@ -59,7 +70,7 @@ impl Checksum {
         let found = [(&self.sha256, hex(&sha256)), (&self.sha512, hex(sha512.finish().as_ref()))];
         for (expected, found) in found {
             if expected.as_ref().is_some_and(|expected| *expected != found) {
-                bail!("the file is damaged, or another one: its digest is {found}");
+                bail!(OtherDigest(found));
             }
         }
         Ok(sha256)
@@ -76,14 +87,14 @@ pub(super) fn open(
     let (part, beside) = if is_url(from) {
         let path = scratch.path();
         let mut file = File::create(&path).context(NO_ROOM)?;
-        block_on(download(from, progress, |piece| file.write_all(piece).context(NO_ROOM)))?;
+        block_on(download(from, Some(progress), |piece| file.write_all(piece).context(NO_ROOM)))?;
         (Part::whole(&path)?, Beside::Nothing)
     } else {
         let path = Path::new(from);
         ensure!(!path.is_dir(), "this is a folder: name the disk in it");
         (Part::whole(path)?, Beside::file(path)?)
     };
-    if checksum.sha256.is_some() || checksum.sha512.is_some() {
+    if checksum.is_given() {
         checksum.verify(&part, progress)?;
     }
     Ok((part, beside))
@@ -165,16 +176,27 @@ pub(super) fn fetch(from: &str, checksum: &Checksum, to: &Path) -> Result<[u8; 3
     let progress = Progress::start();
     block_on(interruptible(async {
         let mut file = Large::begin(to)?;
-        download(from, progress, |piece| file.append(piece)).await?;
+        download(from, Some(progress), |piece| file.append(piece)).await?;
         let sha256 = checksum.verify(&Part::whole(file.temporary())?, progress)?;
         file.keep().map(|()| sha256)
     }))
 }
 
+/// Downloads a short text.
+pub(super) fn text(from: &str) -> Result<String> {
+    let mut bytes = Vec::new();
+    block_on(download(from, None, |piece| {
+        bytes.extend_from_slice(piece);
+        ensure!(bytes.len() <= LONGEST_TEXT, "the file is too large for a text");
+        Ok(())
+    }))?;
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
+}
+
 /// Downloads a file, and passes each piece to `store`.
 async fn download(
     from: &str,
-    progress: Progress,
+    progress: Option<Progress>,
     mut store: impl FnMut(&[u8]) -> Result<()>,
 ) -> Result<()> {
     let url: Url = from.parse()?;
@@ -184,7 +206,8 @@ async fn download(
     let mut response = client.get(url).send().await?;
     let status = response.status();
     ensure!(status.is_success(), "the server answered {status}");
-    let mut read = response.content_length().map(|size| progress.bytes("downloading", size));
+    let mut read =
+        progress.zip(response.content_length()).map(|(it, size)| it.bytes("downloading", size));
     while let Some(piece) = response.chunk().await? {
         store(&piece)?;
         if let Some(read) = &mut read {

@@ -118,13 +118,17 @@ fn source(
     }
 }
 
+/// Finds the tool's configuration folder by the XDG Base Directory Specification, which ignores relative paths.
+pub(crate) fn config_folder() -> Option<PathBuf> {
+    let path = |key: &str| env::var_os(key).map(PathBuf::from).filter(|it| it.is_absolute());
+    let base = path("XDG_CONFIG_HOME").or_else(|| Some(path("HOME")?.join(".config")))?;
+    Some(base.join("trilith"))
+}
+
 impl Store {
-    /// Finds the folder by the XDG Base Directory Specification, which ignores relative paths.
     pub(super) fn open() -> Result<Self> {
-        let path = |key: &str| env::var_os(key).map(PathBuf::from).filter(|it| it.is_absolute());
-        let base = path("XDG_CONFIG_HOME").or_else(|| Some(path("HOME")?.join(".config")));
-        let base = base.context("there is no folder for logins: set HOME or XDG_CONFIG_HOME")?;
-        Ok(Self(base.join("trilith/logins")))
+        let missing = "there is no folder for logins: set HOME or XDG_CONFIG_HOME";
+        Ok(Self(config_folder().context(missing)?.join("logins")))
     }
 
     fn path(&self, name: &ClusterName) -> PathBuf {

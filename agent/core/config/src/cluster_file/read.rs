@@ -302,7 +302,7 @@ fn list(words: &[&str]) -> String {
 }
 
 /// The most similar known word, if it is similar enough.
-pub(super) fn nearest<'w>(word: &str, known: &[&'w str]) -> Option<&'w str> {
+pub fn nearest<'w>(word: &str, known: &[&'w str]) -> Option<&'w str> {
     let likeness = |candidate: &str| {
         let plain = |text: &str| text.to_ascii_lowercase().replace('-', "_");
         strsim::jaro_winkler(&plain(word), &plain(candidate))

@@ -7,6 +7,7 @@ use trilith_types::names::{ByteSize, Unit};
 
 use super::document::{self, Kind, Node};
 use super::problem::{Draft, Problem, Problems, error};
+pub use super::read::nearest;
 use super::spots::Spots;
 use super::{Checked, read, tidy, unreadable};
 
