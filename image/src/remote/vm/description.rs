@@ -13,6 +13,7 @@ use trilith_types::vms::{Disk, Nic, Spec, UPSTREAM};
 use super::keys::Keys;
 use super::settings::{Settings, cards_like, disk, disks_like, image};
 use crate::remote::api::{Api, is_missing};
+use crate::remote::image::catalog;
 use crate::remote::network::{self, card};
 use crate::remote::template;
 
@@ -106,8 +107,10 @@ impl Description {
         let image = self.image.clone().or_else(|| saved.first()?.image.clone());
         let mut disks =
             if self.disk.is_empty() { saved.to_vec() } else { disks_like(saved, &self.disk) };
-        let least = match &image {
-            Some(image) if self.disk.is_empty() => image_size(api, image)?,
+        // Also with `--disk`, because only this program knows the command that adds a missing image.
+        let image_bytes = image.as_ref().map(|name| image_size(api, name)).transpose()?;
+        let least = match image_bytes {
+            Some(bytes) if self.disk.is_empty() => bytes,
             None if disks.is_empty() => EMPTY_DISK,
             _ => 0,
         };
@@ -123,7 +126,8 @@ impl Description {
 fn image_size(api: &mut Api, name: &ImageName) -> Result<u64> {
     match api.get(&endpoints::get_image(&name)) {
         Err(error) if is_missing(&error) => {
-            bail!("there is no image {name}: `trilith image add {name} FILE` adds it")
+            let command = catalog::command(name, api.cluster_file());
+            bail!("there is no image {name}: `{command}` adds it")
         }
         image => Ok(image?.size),
     }
