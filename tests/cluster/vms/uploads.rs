@@ -1,8 +1,11 @@
 //! Tests the way of disks to one node and back: their formats, interruptions, and holes.
 
 use std::fs;
+use std::io::{self, BufRead as _, BufReader, Write as _};
+use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::thread;
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
@@ -12,6 +15,8 @@ use trilith_tests::command::run;
 use trilith_tests::lab::{Lab, Wait};
 use trilith_tests::quorums::PATIENCE;
 use trilith_tests::scenarios::Scenarios;
+use trilith_types::architecture::Architecture;
+use trilith_types::names::sha256_hex;
 
 use super::{SOON, refused, trilith};
 use crate::say;
@@ -33,6 +38,7 @@ fn disks_arrive_in_any_form_and_without_their_holes() -> Result<()> {
     lab.cluster().make_operator(&["--admin"])?;
     node.until("it stores volumes", PATIENCE, || trilith(lab, "volume create first --size 1MiB"))?;
     all.check("formats", each_form_arrives(lab, at));
+    all.check("the catalog", an_image_arrives_by_its_name(lab, at));
     all.check("an interruption", an_upload_continues(lab, at));
     all.check("an abandoned upload", an_abandoned_upload_is_listed(lab));
     all.check("holes", a_sparse_tib_returns(lab, at));
@@ -69,6 +75,37 @@ fn each_form_arrives(lab: &Lab, at: &Path) -> Result<()> {
     refused(lab, &format!("image add page {folder}/bad-HTML-page"), "web page")?;
     trilith(lab, &format!("volume import verbatim {file} --raw"))?;
     has(lab, at, "verbatim", "good-qcow2")
+}
+
+fn an_image_arrives_by_its_name(lab: &Lab, at: &Path) -> Result<()> {
+    lab.inside(|| bash(at, "ip link set lo up"))?;
+    let listener = lab.inside(|| Ok(TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?))?;
+    let (address, architecture) = (listener.local_addr()?, Architecture::NATIVE);
+    let entry = format!(
+        "own:\n  {architecture}:\n    url: http://{address}/own.img\n    checksums: SUMS\n"
+    );
+    fs::write(lab.cluster().file().with_file_name("image-catalog.yaml"), entry)?;
+    let image = fs::read(at.join("good-compressed"))?;
+    let list = format!("{}  own.img\n", sha256_hex(&image)).into_bytes();
+    thread::spawn(move || serve(&listener, &[list, image]));
+
+    refused(lab, "vm create early --image own --disk 1GiB", "`trilith image add own --cluster")?;
+    // The tool finds no other program, so the cluster converts the file.
+    let mut add = lab.cluster().operate(&["image", "add", "own"])?;
+    lab.inside(|| run(add.env("PATH", "/nonexistent")))?;
+    trilith(lab, "volume create own --image own")?;
+    has(lab, at, "own", "raw")
+}
+
+/// Answers one HTTP request with each file, in their order.
+fn serve(listener: &TcpListener, files: &[Vec<u8>]) -> io::Result<()> {
+    for file in files {
+        let (mut stream, _) = listener.accept()?;
+        BufReader::new(&stream).lines().map_while(io::Result::ok).find(String::is_empty);
+        write!(stream, "HTTP/1.0 200 OK\r\nContent-Length: {}\r\n\r\n", file.len())?;
+        stream.write_all(file)?;
+    }
+    Ok(())
 }
 
 fn an_upload_continues(lab: &Lab, at: &Path) -> Result<()> {
