@@ -10,6 +10,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result, bail, ensure};
 use gpt::GptConfig;
 use gpt::disk::LogicalBlockSize;
+#[cfg(target_os = "linux")]
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use serde::Deserialize;
 use trilith_lifecycle::boot::CONFIG_LABEL;
@@ -183,6 +184,7 @@ impl Target {
         .with_context(failed)?;
         self.file.sync_all().with_context(failed)?;
         // Drop the page cache, so that the content is read from the medium.
+        #[cfg(target_os = "linux")]
         posix_fadvise(&self.file, 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED)?;
         let mut verified = progress.bytes("verifying", size(&pieces));
         let mut found = Vec::new();
@@ -258,6 +260,7 @@ fn size(pieces: &[Piece]) -> u64 {
 }
 
 fn describe(path: &Path) -> Result<Block> {
+    crate::host::ensure_linux("writing to a device")?;
     let mut lsblk = Command::new("lsblk");
     lsblk.args(["--json", "--bytes", "--output"]);
     lsblk.arg("NAME,SIZE,LOG-SEC,TYPE,RO,MODEL,SERIAL,TRAN,FSTYPE,LABEL,MOUNTPOINTS").arg(path);

@@ -15,6 +15,7 @@ use trilith_types::names::hex;
 use url::Url;
 
 use super::manifest::Entry;
+use crate::host;
 use crate::progress::{Bytes, Progress};
 use crate::release::block_on;
 
@@ -53,20 +54,14 @@ struct Interrupted(String);
 impl Server {
     /// Creates a client that follows redirects and uses the proxies in the environment.
     pub(super) fn new(address: Url) -> Result<Self> {
-        let is_secure = address.scheme() == "https";
-        let builder = || {
-            let builder = Client::builder().connect_timeout(SILENCE).read_timeout(SILENCE);
+        let client = host::http_client(&address)?
+            .connect_timeout(SILENCE)
+            .read_timeout(SILENCE)
             // Each request has a runtime of its own, which its connection does not outlive.
-            builder.pool_max_idle_per_host(0).https_only(is_secure).user_agent("trilith")
-        };
-        let client = match builder().build() {
-            // The host has no CA certificates. An address without TLS relies on the signature alone, also after a redirect.
-            Err(_) if !is_secure => builder().tls_danger_accept_invalid_certs(true).build(),
-            client => client,
-        };
-        let client = client.context(
-            "cannot prepare TLS; install CA certificates, or name them in SSL_CERT_FILE",
-        )?;
+            .pool_max_idle_per_host(0)
+            .https_only(address.scheme() == "https")
+            .user_agent("trilith")
+            .build()?;
         Ok(Self { address, client })
     }
 

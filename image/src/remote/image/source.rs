@@ -11,7 +11,6 @@ use anyhow::{Context as _, Result, bail, ensure};
 use aws_lc_rs::digest::{Context as Hasher, SHA256, SHA512};
 use clap::Args;
 use hyper::body::{Body, Bytes, Frame, SizeHint};
-use reqwest::Client;
 use trilith_types::names::hex;
 use url::Url;
 
@@ -200,7 +199,7 @@ async fn download(
     mut store: impl FnMut(&[u8]) -> Result<()>,
 ) -> Result<()> {
     let url: Url = from.parse()?;
-    let client = Client::builder().connect_timeout(SILENCE).read_timeout(SILENCE);
+    let client = crate::host::http_client(&url)?.connect_timeout(SILENCE).read_timeout(SILENCE);
     // A redirect must not lose the encryption.
     let client = client.https_only(url.scheme() == "https").user_agent("trilith").build()?;
     let mut response = client.get(url).send().await?;
