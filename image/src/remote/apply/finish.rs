@@ -3,7 +3,7 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use trilith_cluster::overview::startup::{Startup, Verdict, next_commands};
 use trilith_cluster::overview::{Answer, Answers, Asked, Observations, overview};
 use trilith_cluster::problems::{Attention, Cause, line};
@@ -32,7 +32,7 @@ pub(super) type Next = &'static [&'static str];
 /// The suggestion if there is no better one.
 pub(super) const SEE_STATUS: Next = &["status"];
 
-/// Waits until the new nodes work, or make no more progress. They are installed in both cases.
+/// Waits until the new nodes work. Fails if they make no more progress.
 pub(super) fn wait(
     cluster: &Cluster,
     new: &NewServers,
@@ -61,11 +61,15 @@ pub(super) fn wait(
                 continue;
             }
             Verdict::Stalled(open) => {
-                progress
-                    .step(&format!("no more progress: gave up waiting until {}", some_of(&open)));
+                name(&overview.attention);
+                bail!(
+                    "the servers are installed, but make no more progress: gave up waiting until {}; \
+                     `trilith status` shows whether they go on",
+                    some_of(&open)
+                );
             }
             Verdict::Done if overview.attention.is_empty() => {
-                progress.step(&line(&overview.headline))
+                progress.step(&line(&overview.headline));
             }
             Verdict::Done => progress.step("the new nodes have started"),
         }
