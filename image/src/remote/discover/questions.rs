@@ -1,0 +1,128 @@
+//! Gets the protection of a new cluster from options, or asks for it on the terminal.
+
+use std::fmt::Display;
+use std::io::{self, IsTerminal as _};
+use std::str::FromStr;
+
+use anyhow::{Context as _, Result};
+use clap::Args;
+use trilith_protocol::discover::protection::{Alerts, Backups, Heartbeat, Receiver};
+use trilith_protocol::discover::sections::Section;
+use trilith_types::names::{Endpoint, NodeId};
+
+use crate::exit;
+
+const BACKUPS: &str = "Where do nightly backups go? Type an NFS share (nas:/backups), an S3 bucket \
+                       (https://s3.example.net/backups), a disk (/dev/disk/by-label/backups), or none";
+const ALERTS: &str = "Who gets alerts? Type a mail address, webhook, or none";
+const SMTP: &str = "Which server sends the mail? Type its host and port (mail.example.net:587)";
+const HEARTBEAT: &str = "Do you have a service outside the site that alerts you when the cluster \
+                         stops calling its URL? Type yes or no";
+
+/// The answers for scripts.
+#[derive(Debug, Args)]
+pub(super) struct Answers {
+    /// Target of nightly backups: an NFS share, the URL of an S3 bucket, a disk of
+    /// the first coordinator in /dev/disk/by-label, or `none` [default: ask]
+    #[arg(long, value_name = "TARGET", conflicts_with = "json")]
+    backups: Option<Backups>,
+    /// Receiver of alerts: a mail address, `webhook`, or `none` [default: ask]
+    #[arg(long, value_name = "RECEIVER", conflicts_with = "json")]
+    alerts: Option<Receiver>,
+    /// Server that sends the mail of --alerts; except on port 25, it needs a
+    /// password [default: ask]
+    #[arg(long, value_name = "HOST:PORT", requires = "alerts")]
+    smtp: Option<Server>,
+    /// Whether the cluster calls a service that reports its silence [default: ask,
+    /// or no with `--alerts none`]
+    #[arg(long, value_name = "yes|no", requires = "alerts")]
+    heartbeat: Option<Heartbeat>,
+}
+
+/// The host and the port of a mail server.
+#[derive(Debug, Clone)]
+struct Server(Endpoint);
+
+impl FromStr for Server {
+    type Err = trilith_types::names::BadValue;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        Endpoint::try_from(text.to_owned()).map(Self)
+    }
+}
+
+/// Whether a person is asked for the answers that no option gives.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Asking {
+    OnTerminal,
+    Never,
+}
+
+impl Asking {
+    /// Asks until the answer is valid. `None`: there is no terminal, or the answer is empty.
+    fn ask<T: FromStr<Err: Display>>(self, question: &str) -> Result<Option<T>> {
+        if self == Self::Never || !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+            return Ok(None);
+        }
+        loop {
+            eprint!("{question}: ");
+            let mut line = String::new();
+            io::stdin().read_line(&mut line).context("cannot read the answer")?;
+            if line.trim().is_empty() {
+                return Ok(None);
+            }
+            match line.trim().parse() {
+                Ok(answer) => return Ok(Some(answer)),
+                Err(reason) => eprintln!("{reason}"),
+            }
+        }
+    }
+
+    /// The value of an option, or else the answer to a question.
+    fn answer<T>(self, option: Option<&T>, question: &str) -> Result<Option<T>>
+    where
+        T: Clone + FromStr<Err: Display>,
+    {
+        option.map_or_else(|| self.ask(question), |given| Ok(Some(given.clone())))
+    }
+}
+
+impl Answers {
+    /// Adds backups and alerts to a cluster file that lacks them. A question without an answer
+    /// declines nothing, so the status reports the missing protection.
+    pub(super) fn complete(
+        &self,
+        mut text: String,
+        coordinator: NodeId,
+        asking: Asking,
+    ) -> Result<String> {
+        if Section::find(&text, "backups").is_some() {
+            super::note_kept("--backups", self.backups.is_some());
+        } else if let Some(backups) = asking.answer(self.backups.as_ref(), BACKUPS)? {
+            text = backups.write(&text, coordinator);
+        }
+        if Section::find(&text, "alerts").is_some() {
+            super::note_kept("--alerts", self.alerts.is_some());
+        } else if let Some(receiver) = asking.answer(self.alerts.as_ref(), ALERTS)? {
+            text = self.alerts(receiver, asking)?.write(&text);
+        }
+        Ok(text)
+    }
+
+    fn alerts(&self, receiver: Receiver, asking: Asking) -> Result<Alerts> {
+        let mut smtp = None;
+        if matches!(receiver, Receiver::Mail(_)) {
+            let server = asking.answer(self.smtp.as_ref(), SMTP)?;
+            smtp = Some(server.context("alerts by mail need a server: add --smtp HOST:PORT")?.0);
+        } else if self.smtp.is_some() {
+            exit::note("--smtp has no effect, because --alerts is no mail address");
+        }
+        let heartbeat = match receiver {
+            Receiver::None => self.heartbeat.or(Some(Heartbeat::No)),
+            Receiver::Mail(_) | Receiver::Webhook => {
+                asking.answer(self.heartbeat.as_ref(), HEARTBEAT)?
+            }
+        };
+        Ok(Alerts { receiver, smtp, heartbeat })
+    }
+}
