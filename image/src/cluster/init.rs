@@ -1,4 +1,4 @@
-//! `trilith cluster init`: creates a commented cluster file to edit, the secrets file, and the keys that sign releases.
+//! `trilith cluster init`: creates a commented cluster file, the secrets file, and the keys that sign releases.
 
 pub(crate) mod own_keys; // the public SSH keys of the owner
 
@@ -8,6 +8,7 @@ use anyhow::{anyhow, ensure};
 use clap::{Args, ValueEnum};
 use trilith_config::cluster_file::Problem;
 use trilith_config::recovery::Code;
+use trilith_protocol::discover::copies;
 use trilith_types::names::ClusterName;
 
 use super::access::{NAME as SECRETS, PASSPHRASE};
@@ -15,6 +16,7 @@ use super::file::{NAME as CLUSTER, typed};
 use super::store::ClusterSecrets;
 use super::vault::{Lock, Protection};
 use super::{gitignore, make, recovery};
+use crate::exec::quoted;
 use crate::exit::Exit;
 use crate::output::NewFiles;
 use crate::release::keys;
@@ -24,7 +26,7 @@ const TEMPLATE: &str = include_str!("init/cluster.yaml");
 
 /// The end of a new cluster file, up to the digest of its keys.
 const UPDATE: &str = "
-# `trilith upgrade --build` builds a release with Debian's fixes, signs it with the keys in the folder `signing`, and sends it to
+# `trilith upgrade --download` or `--build` gets a release, signs it with the keys in the folder `signing`, and sends it to
 # the coordinators. For production, move signing/offline.age to a removable disk: see docs/guides/releases.md.
 update:
   source: cluster
@@ -34,17 +36,10 @@ update:
 const NAME: &str = "CLUSTER_NAME";
 const KEY: &str = "SSH_PUBLIC_KEY";
 
-/// The part of the example that a single server cannot have.
-const RESERVE: &str = "\
-# A new VM is refused unless the VMs of any one node have room on the others.
-vms: {survive: 1}
-
-";
-
 /// Create the cluster file and the secrets file of a new cluster.
 ///
-/// The cluster file is a commented example: enter your own
-/// networks and servers. The secrets file holds every key of the cluster. It is
+/// The cluster file is a commented example, in which `trilith discover` enters
+/// your network and servers. The secrets file holds every key of the cluster. It is
 /// encrypted for age recipients or with a passphrase, which the commands that
 /// use it ask for. The keys that sign releases are encrypted in the same way, in
 /// the folder `signing`. Keep all of it in git if you like: a .gitignore leaves
@@ -155,15 +150,14 @@ pub(super) fn cluster_file(name: &ClusterName, public_key: &str) -> String {
 pub(super) fn for_one_server(example: &str) -> String {
     let others = example.find("  - id: 2").zip(example.find("\n# SSH keys"));
     let others = others.map_or("", |(from, to)| &example[from..to]);
-    let ceph = "\n# Ceph keeps two copies, on different disks. With a single disk for it, write `size: 1` here and `count: 1` above.\n\
-                # docs/guides/small-sites.md describes the growth to three servers.\nceph: {failure_domain: osd, pool: {size: 2}}\n";
+    let ceph = format!("\n{}", copies::ONE_SERVER);
     let changes = [
         ("three nodes that have one NIC each", "one node that has one NIC"),
         ("coordinators: [1, 2, 3]", "coordinators: [1]"),
         ("the only NVMe disk of", "two NVMe disks of"),
         ("min_size: 400GB}\n", "min_size: 400GB}\n      count: 2\n"),
-        (others, ceph),
-        (RESERVE, ""),
+        (others, ceph.as_str()),
+        (copies::RESERVE, copies::NO_RESERVE),
     ];
     changed(example, &changes)
 }
@@ -171,7 +165,7 @@ pub(super) fn for_one_server(example: &str) -> String {
 /// Changes the example to two servers and their witness.
 pub(super) fn for_two_servers(example: &str) -> String {
     let witness = "name: witness\n    witness: true # only votes: a mini PC or a VM elsewhere, with 2 GiB of memory and a system disk\n";
-    let ceph = format!("\n{}\n# SSH keys", trilith_protocol::discover::copies::FOUR);
+    let ceph = format!("\n{}\n# SSH keys", copies::FOUR);
     let changes = [
         ("three nodes that have", "two servers and a witness that have"),
         ("name: hv3\n", witness),
@@ -191,11 +185,11 @@ fn reasons(problems: &[Problem]) -> String {
 }
 
 fn next_steps(file: &Path, path: &Path, code: &Code) -> anyhow::Result<()> {
-    eprintln!("created {}: enter your networks and servers at each CHANGE", file.display());
+    eprintln!("created {}: the cluster file, which `trilith discover` completes", file.display());
     eprintln!("created {}: the keys of the cluster", path.display());
     show_keys(file, code)?;
-    eprintln!("then build the image, and write the medium that your servers are found with:");
-    eprintln!("  trilith build");
+    eprintln!("then write a USB stick, boot your servers from it, and find them:");
     eprintln!("  trilith usb{} --discover --output /dev/sdX", typed(file));
+    eprintln!("  trilith discover{} --output {}", typed(file), quoted(file.as_os_str()));
     Ok(())
 }

@@ -21,17 +21,19 @@ use trilith_node::network::{ObservedKind, ObservedLink, Step};
 use trilith_types::machine_marks::is_example_mac;
 use trilith_types::names::{EndorsementKey, IfName, MacAddr};
 
-pub mod copies; // the copies of the data in a new site of two servers
+pub mod copies; // the copies of the data in a new site of one or two servers
 mod disks; // the disk rules of a new node
+pub mod lan; // the addresses, DNS and time servers of a new cluster
 pub mod leftovers; // data of other systems on the disks
 mod links; // the NICs of a new node
 mod proposal; // the cluster file with a node for each server
+pub mod protection; // the backups and alerts of a new cluster
 pub mod sections; // the top-level keys of a cluster file, as text
 mod table; // the servers as text
 #[cfg(test)]
 mod tests;
 
-pub use proposal::{Proposal, propose};
+pub use proposal::{Proposal, Refusal, propose};
 pub use table::table;
 
 /// The multicast group of the question: all hosts of a link (RFC 4291, 2.7.1). Switches with MLD
@@ -136,6 +138,11 @@ impl Server {
 /// Whether a node is still that of the template of `trilith cluster init`.
 fn is_example(node: &Node) -> bool {
     node.matches.macs.iter().any(|mac| is_example_mac(*mac))
+}
+
+/// Whether a cluster file has no real node yet.
+pub fn is_template(config: &Config) -> bool {
+    config.nodes.values().all(is_example)
 }
 
 /// The names in the certificate of such a server.

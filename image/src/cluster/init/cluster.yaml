@@ -1,8 +1,8 @@
 # yaml-language-server: $schema=cluster.schema.json
 # With this line, editors complete and check the file. `trilith config schema > cluster.schema.json` creates the schema.
 #
-# Cluster CLUSTER_NAME: an example with three nodes that have one NIC each. Change every line marked CHANGE, then run
-#
+# Cluster CLUSTER_NAME: an example with three nodes that have one NIC each. `trilith discover` completes it.
+# By hand, change every line marked CHANGE, then run
 #   trilith config check               reports every problem, with line and reason
 #   trilith config explain --node 1    shows everything that follows from this file for one node
 #

@@ -1,4 +1,5 @@
 //! Proposes the disk rules of a node: the OS on its smallest flash disk, and Ceph on all others.
+//! A server with one disk can have both on it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,6 +14,10 @@ use trilith_node::diagnosis::disks::Disk;
 use trilith_node::hardware_report::quoted;
 
 use super::leftovers::kinds;
+
+/// The GiB that the system keeps of a disk with an OSD, each with the least GiB of that disk. The last
+/// row has the least sizes that an installation accepts.
+const SYSTEM_SIZES: [(u64, u64); 3] = [(64, 200), (32, 80), (25, 30)];
 
 /// The physical disks of a server.
 pub(super) struct Disks<'a>(Vec<Physical<'a, Disk>>);
@@ -58,14 +63,34 @@ impl<'a> Disks<'a> {
         others.map(|disk| (disk.disk.block.kind, disk.disk.block.size)).collect()
     }
 
-    /// The lines for the node, without indentation.
-    pub(super) fn rules(&self, late: &BTreeMap<String, String>) -> Vec<String> {
+    /// The GiB for the system if the only disk also gets an OSD. `None`: there are more disks, or the
+    /// disk is too small.
+    fn system_size(&self, late: &BTreeMap<String, String>) -> Option<u64> {
+        let is_alone = self.usable().len() == 1;
+        let only = self.system(late).filter(|disk| is_alone && self.exact(disk).is_some())?;
+        let row = SYSTEM_SIZES.into_iter().find(|(_, least)| only.disk.block.size >= least << 30);
+        row.map(|(system, _)| system)
+    }
+
+    /// The number of OSDs that [`Self::rules`] gives the node.
+    pub(super) fn osd_count(&self, late: &BTreeMap<String, String>, may_share: bool) -> usize {
+        self.for_ceph(late).len() + usize::from(may_share && self.system_size(late).is_some())
+    }
+
+    /// The lines for the node, without indentation. `may_share`: a single disk also gets an OSD.
+    pub(super) fn rules(&self, late: &BTreeMap<String, String>, may_share: bool) -> Vec<String> {
         let (usable, system) = (self.usable(), self.system(late));
         let mut lines = match system.and_then(|disk| self.exact(disk)) {
             Some(rule) => vec![format!("system_disk: {rule}")],
             None => vec!["# It has no disk for the OS.".to_owned()],
         };
         lines.extend(not_blank(system.as_slice(), "wipe"));
+        if let Some(size) = self.system_size(late).filter(|_| may_share) {
+            lines.push(format!(
+                "osds: [{{system_size: {size}GiB}}] # Ceph gets the rest of the disk"
+            ));
+            return lines;
+        }
         let mut others: BTreeMap<_, Vec<&Physical<'a, Disk>>> = BTreeMap::new();
         for disk in usable.into_iter().filter(|disk| Some(disk.name) != system.map(|it| it.name)) {
             others.entry(disk.disk.block.kind).or_default().push(disk);

@@ -5,12 +5,13 @@ use std::collections::BTreeSet;
 use trilith_config::cluster_file::{Config, Node};
 use trilith_node::hardware_report::quoted;
 use trilith_types::machine_marks::MachineMark;
-use trilith_types::names::{IfName, NodeId, size};
+use trilith_types::names::{IfName, NodeId, NodeName, size};
 
+use super::copies::Site;
 use super::disks::Disks;
-use super::sections::{Section, id, without_request};
+use super::sections::{Section, has_own_settings, id, without_request};
 use super::table::model;
-use super::{Found, copies, is_example, links};
+use super::{Found, is_example, is_template, links};
 
 /// The comment above nodes that replace those of the template.
 const FOUND: &str = "\
@@ -27,31 +28,51 @@ pub struct Proposal {
     pub names: Vec<String>,
     /// The number of new nodes.
     pub added: usize,
+    /// The number of the template's nodes that are removed because no server was found for them.
+    pub missing: usize,
+}
+
+/// Why no nodes can be added to a cluster file.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Refusal {
+    /// The nodes are not in a block list below `nodes:`, one after the other.
+    #[error("it needs a line `nodes:` and a list below it")]
+    NoList,
+    /// A found server would replace a node that a person has edited.
+    #[error(
+        "{0} has settings of its own, which would be lost, and a MAC address of the template: \
+         write the address of its server in `match`, or move the settings to `node_defaults`"
+    )]
+    Edited(NodeName),
+    /// All node IDs are in use.
+    #[error("no node ID is left")]
+    NoId,
 }
 
 /// Adds a node for each server that a cluster file does not have yet. All other lines stay, except
-/// the nodes of the template of `trilith cluster init`. `None`: the file does not have its nodes in
-/// a block list below `nodes:`, one after the other.
-pub fn propose(text: &str, config: &Config, found: &[Found]) -> Option<Proposal> {
-    let list = Section::find(text, "nodes")?;
+/// the nodes of the template of `trilith cluster init`, and its settings that need more servers.
+pub fn propose(text: &str, config: &Config, found: &[Found]) -> Result<Proposal, Refusal> {
+    let list = Section::find(text, "nodes").ok_or(Refusal::NoList)?;
     let items: Option<Vec<(NodeId, String)>> =
         list.items().into_iter().map(|item| Some((id(&item)?, item))).collect();
-    let items = items.filter(|items| items.len() == config.nodes.len())?;
+    let items = items.filter(|items| items.len() == config.nodes.len()).ok_or(Refusal::NoList)?;
     let links = config.nodes.values().next().map_or_default(links::names);
     let (mut free, mut names, mut new) = (free(config), Vec::new(), Vec::new());
     let witness = witness(config, found);
+    let shares_disks = shares_disks(config, found);
+    let lines = |head: &str, server: &Found| entry(head, &links, server, found, shares_disks);
     for server in found {
         let name = if let Some(node) = server.server.nodes(config).first() {
             node.name.to_string()
         } else if let Some((node, _)) = witness.filter(|(_, it)| *it == server) {
             let head = format!("- id: {}\n  name: {}\n  witness: true", node.id, node.name);
-            let all = entry(&head, &links, server, found).into_iter();
+            let all = lines(&head, server).into_iter();
             // The rules for OSDs come last.
             new.push((node.id, all.take_while(|it| !it.starts_with("  osds:")).collect()));
             node.name.to_string()
         } else {
-            let (id, name) = free.next()?;
-            new.push((id, entry(&format!("- id: {id}\n  name: {name}"), &links, server, found)));
+            let (id, name) = free.next().ok_or(Refusal::NoId)?;
+            new.push((id, lines(&format!("- id: {id}\n  name: {name}"), server)));
             name
         };
         names.push(name);
@@ -59,7 +80,11 @@ pub fn propose(text: &str, config: &Config, found: &[Found]) -> Option<Proposal>
     new.sort_by_key(|(id, _)| *id);
     let added = new.len();
     if new.is_empty() {
-        return Some(Proposal { text: text.to_owned(), names, added });
+        return Ok(Proposal { text: text.to_owned(), names, added, missing: 0 });
+    }
+    let edited = items.iter().filter(|(_, item)| has_own_settings(item));
+    if let Some(node) = edited.filter_map(|(id, _)| config.node(*id)).find(|it| is_example(it)) {
+        return Err(Refusal::Edited(node.name.clone()));
     }
     let is_kept = |id: &NodeId| config.node(*id).is_some_and(|node| !is_example(node));
     let kept: Vec<(NodeId, String)> = items.into_iter().filter(|(id, _)| is_kept(id)).collect();
@@ -78,21 +103,25 @@ pub fn propose(text: &str, config: &Config, found: &[Found]) -> Option<Proposal>
         changed.push('\n');
     }
     changed.push_str(list.after);
-    let text = with_coordinators(&changed, config, &ids).unwrap_or(changed);
-    Some(Proposal { text: with_copies(text, config, found), names, added })
+    let mut text = with_coordinators(&changed, config, &ids).unwrap_or(changed);
+    // A file with a real node keeps its pools.
+    if is_template(config) {
+        let small = witness.map(|(_, server)| server);
+        let servers = found.iter().filter(|server| Some(*server) != small).collect();
+        text = Site { servers, has_witness: small.is_some(), shares_disks }.fit(&text);
+    }
+    Ok(Proposal { text, names, added, missing: config.nodes.len().saturating_sub(ids.len()) })
 }
 
-/// Replaces the four copies of the template if the servers lack the disks for them. A file with a
-/// real node keeps its pools.
-fn with_copies(text: String, config: &Config, found: &[Found]) -> String {
-    let small = witness(config, found).map(|(_, it)| it);
-    let servers: Vec<&Found> = found.iter().filter(|it| Some(*it) != small).collect();
-    let is_new = config.nodes.values().all(is_example);
-    if is_new && !(small.is_some() && copies::fit_four(&servers)) {
-        text.replacen(copies::FOUR, copies::TWO, 1)
-    } else {
-        text
-    }
+/// Whether a server with one disk gets an OSD on it: in a new cluster that lacks disks for three
+/// copies, and beside nodes that have such an OSD. Elsewhere it is a hypervisor without storage.
+fn shares_disks(config: &Config, found: &[Found]) -> bool {
+    let has_more = |found: &&Found| {
+        !Disks::new(&found.server.disks).for_ceph(&found.server.late_drivers).is_empty()
+    };
+    let mut osds = config.nodes.values().flat_map(|node| &node.osds);
+    osds.any(|osd| osd.system_size.is_some())
+        || (is_template(config) && found.iter().filter(has_more).count() < 3)
 }
 
 /// The witness of the template, and the new server with the least memory. `None`: there are not
@@ -119,7 +148,13 @@ fn free(config: &Config) -> impl Iterator<Item = (NodeId, String)> {
 }
 
 /// The entry of a new node, without indentation. `head`: its ID and name.
-fn entry(head: &str, links: &[&IfName], found: &Found, all: &[Found]) -> Vec<String> {
+fn entry(
+    head: &str,
+    links: &[&IfName],
+    found: &Found,
+    all: &[Found],
+    shares_disk: bool,
+) -> Vec<String> {
     let server = &found.server;
     let (model, memory) = (model(server), size(server.memory));
     let mut text = vec![format!("# {model}: {} CPUs, {memory} of memory", server.cpus)];
@@ -129,7 +164,7 @@ fn entry(head: &str, links: &[&IfName], found: &Found, all: &[Found]) -> Vec<Str
     text.extend(links::lines(links, found).into_iter().map(|line| format!("    {line}")));
     text.extend(
         Disks::new(&server.disks)
-            .rules(&server.late_drivers)
+            .rules(&server.late_drivers, shares_disk)
             .into_iter()
             .map(|line| format!("  {line}")),
     );

@@ -92,6 +92,17 @@ pub(super) fn id(item: &str) -> Option<NodeId> {
     NodeId::try_from(u16::try_from(number).ok()?).ok()
 }
 
+/// Whether the item of a node has a key that the nodes of the template lack.
+pub(super) fn has_own_settings(item: &str) -> bool {
+    let list: Option<Value> = yaml::from_str(item).ok();
+    let node = list.as_ref().and_then(|list| list.as_sequence()?.first());
+    node.is_some_and(|node| {
+        let usual = ["id", "name", "witness", "match", "links"];
+        let usual = usual.into_iter().filter(|key| node.get(*key).is_some()).count();
+        node.as_mapping().is_some_and(|keys| keys.len() > usual)
+    })
+}
+
 /// Removes the comment at the end of a text if it asks for a change.
 pub(super) fn without_request(text: &str) -> &str {
     let remarks = text.split_inclusive('\n').rev().take_while(|line| line.starts_with('#'));

@@ -16,7 +16,7 @@ const TEMPLATE: &str = include_str!("../../../../../image/src/cluster/init/clust
 const KEY: &str =
     "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAILM+rvN+ot98qgEN796jTiQfZfG1KaT0PtFDJ/XFSqti";
 
-fn template() -> String {
+pub(super) fn template() -> String {
     TEMPLATE.replace("CLUSTER_NAME", "attic").replace("SSH_PUBLIC_KEY", KEY)
 }
 
@@ -32,10 +32,11 @@ fn three_equal_servers() -> Vec<Found> {
 fn answer(servers: &str, file: Option<&str>) -> String {
     let file = file.map_or_else(template, str::to_owned);
     let found = found(servers);
-    let Proposal { text, names, added } = propose(&file, &load(&file).unwrap(), &found).unwrap();
+    let Proposal { text, names, added, .. } =
+        propose(&file, &load(&file).unwrap(), &found).unwrap();
     let mut answer = format!("{}\n\n{added} new\n", table(&found, &names).join("\n"));
-    for key in ["coordinators", "nodes"] {
-        let section = Section::find(&text, key).unwrap();
+    for key in ["coordinators", "nodes", "ceph"] {
+        let Some(section) = Section::find(&text, key) else { continue };
         answer.push_str(section.key);
         answer.extend((key == "nodes").then(|| section.items().concat()));
     }
@@ -45,7 +46,8 @@ fn answer(servers: &str, file: Option<&str>) -> String {
     }
     if let Some(config) = checked.config {
         let again = propose(&text, &config, &found).unwrap();
-        assert_eq!(again, Proposal { text, names, added: 0 }, "a second search changes nothing");
+        let unchanged = Proposal { text, names, added: 0, missing: 0 };
+        assert_eq!(again, unchanged, "a second search changes nothing");
     }
     answer
 }
@@ -87,6 +89,56 @@ fn two_new_servers_keep_four_copies_only_with_two_equal_disks_each() {
 }
 
 #[test]
+fn copies_and_reserve_fit_the_servers_of_a_new_cluster() {
+    let one_server = template() + copies::ONE_SERVER;
+    let edited = template() + "ceph: {pool: {size: 2}}\n";
+    for (case, file, servers, disks, copies, shared) in [
+        ("one disk", &template(), 1, 1, 1, 1),
+        ("one disk, with --servers 1", &one_server, 1, 1, 1, 1),
+        ("one disk, with a person's settings", &edited, 1, 1, 2, 1),
+        ("one disk for Ceph", &one_server, 1, 2, 1, 0),
+        ("two disks for Ceph", &template(), 1, 3, 2, 0),
+        ("two mini PCs", &template(), 2, 1, 2, 2),
+        ("three mini PCs", &template(), 3, 1, 3, 3),
+    ] {
+        let mut found = three_equal_servers();
+        found.truncate(servers);
+        for Found { server, .. } in &mut found {
+            server.disks.truncate(disks);
+        }
+        let after = propose(file, &load(file).unwrap(), &found).unwrap();
+        assert_eq!(after.missing, 3 - servers, "{case}");
+        let config = load(&after.text).unwrap();
+        assert_eq!(config.settings.ceph.pool.size, copies, "{case}");
+        assert_eq!(config.settings.declined.room, servers == 1, "{case}");
+        let osds = config.nodes.values().flat_map(|node| &node.osds);
+        assert_eq!(osds.filter(|osd| osd.system_size.is_some()).count(), shared, "{case}");
+    }
+}
+
+#[test]
+fn the_system_keeps_less_of_a_small_disk() {
+    for (size, expected) in [
+        (256_u64, "osds: [{system_size: 64GiB}]"),
+        (119, "osds: [{system_size: 32GiB}]"),
+        (30, "osds: [{system_size: 25GiB}]"),
+        (29, "osds: []"),
+    ] {
+        let mut found = found(&trilith_golden::section("discover/a_mini_pc", "servers.yaml"));
+        found[0].server.disks[0].block.size = size << 30;
+        let after = propose(&template(), &load(&template()).unwrap(), &found).unwrap();
+        assert!(after.text.contains(expected), "{size} GiB: {}", after.text);
+    }
+}
+
+#[test]
+fn an_edited_node_of_the_template_is_not_replaced() {
+    let file = template().replace("name: hv2\n", "name: hv2\n    labels: {rack: a}\n");
+    let refusal = propose(&file, &load(&file).unwrap(), &three_equal_servers()).unwrap_err();
+    assert!(refusal.to_string().starts_with("hv2 has settings of its own"), "{refusal}");
+}
+
+#[test]
 fn the_rest_of_the_cluster_file_stays() {
     let before = template();
     let found = three_equal_servers();
@@ -103,7 +155,7 @@ fn a_file_with_its_nodes_in_another_form_is_left_alone() {
     let file = template();
     let config = load(&file).unwrap();
     for changed in [file.replace("\nnodes:", "\n\"nodes\":"), "nodes: [{id: 1}]\n".to_owned()] {
-        assert_eq!(propose(&changed, &config, &[]), None);
+        assert_eq!(propose(&changed, &config, &[]), Err(Refusal::NoList));
     }
 }
 
