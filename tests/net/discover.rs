@@ -15,7 +15,7 @@ use serde_json::Value;
 use trilith_protocol::discover::{FILE, PORT};
 use trilith_tests::artifact::{program, repository};
 use trilith_tests::cluster::Cluster;
-use trilith_tests::command::{run, sh};
+use trilith_tests::command::{attempt, run, sh};
 use trilith_tests::network::{Neighbour, Network};
 
 use crate::agent::{Agent, MEDIUM, Node};
@@ -59,6 +59,47 @@ fn a_new_server_is_found_and_gets_its_node_bundle() -> Result<()> {
     ensure!(sh("ip -brief address show dev nic0")?.contains("10.10.0.1/24"));
     let open = sh("nft list set inet trilith discover")?;
     ensure!(!open.contains(&PORT.to_string()), "the port is still open: {open}");
+    agent.stop()
+}
+
+#[test]
+fn a_new_cluster_gets_this_network_with_addresses_that_nobody_has() -> Result<()> {
+    let _network = Network::isolate()?;
+    let node = Node::new()?;
+    let folder = tempfile::tempdir()?;
+    let cluster = Cluster::init(folder.path(), &["attic", "--servers=1"])?;
+    let computer = Neighbour::new()?;
+    computer.take("wire0")?;
+    // The highest round block has this computer, the next one a router that is off, and the third
+    // one a host whose firewall drops the probe.
+    computer.sh("ip link set wire0 up")?;
+    computer.sh("ip address add 10.10.0.243/24 dev wire0")?;
+    computer.sh("ip route add default via 10.10.0.235")?;
+    sh("ip address add 10.10.0.227/24 dev nic0")?;
+    close_firewall(node.folder())?;
+    let medium = node.folder().join(MEDIUM);
+    fs::create_dir(&medium)?;
+    fs::write(medium.join(FILE), key(&cluster, node.folder())?)?;
+    let agent = Agent::start(node.folder())?;
+    agent.until("waiting to be found by `trilith discover`")?;
+    found(&computer, &cluster)?;
+
+    let discover = |words: &[&str]| {
+        let mut command = trilith(&computer, &cluster, "discover")?;
+        attempt(command.arg("--output").arg(cluster.file()).args(words))
+    };
+    let before = cluster.text()?;
+    let (is_done, printed) = discover(&["--floating", "10.10.0.226"])?;
+    ensure!(!is_done && printed.contains("10.10.0.227 is in use"), "{printed}");
+    ensure!(cluster.text()? == before, "a refused proposal is written");
+
+    let (is_done, printed) = discover(&["--backups", "none"])?;
+    ensure!(is_done && printed.contains("must not contain 10.10.0.210 to"), "{printed}");
+    let text = cluster.text()?;
+    for line in ["subnet: 10.10.0.0/24", "gateway: 10.10.0.235", "offset: 210", "\nbackups:"] {
+        ensure!(text.contains(line), "{line} is missing in {text}");
+    }
+    ensure!(!text.contains("\nalerts:"), "a question without an answer declines alerts");
     agent.stop()
 }
 

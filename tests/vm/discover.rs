@@ -1,5 +1,5 @@
 //! Tests the way from three blank servers to a cluster, as docs/tutorial.md describes it. They boot
-//! from one medium that has no data of them, and nobody enters a MAC address.
+//! from one medium that has no data of them, and nobody enters a MAC address or a network.
 //!
 //! The cluster has one coordinator, because three emulated ones overload two cores. `trio` tests those.
 
@@ -23,6 +23,9 @@ use crate::trio::{FORMED, MEMORY, PEER, all_formed, lan};
 
 /// The names that the operator gives the nodes.
 const NAMES: [&str; 3] = ["anna", "bert", "carl"];
+/// The options of `trilith discover`. The test's own host has no default route, and the nodes cannot reach its servers.
+const ANSWERS: [&str; 10] =
+    ["--gateway", PEER, "--dns", PEER, "--ntp", PEER, "--backups", "none", "--alerts", "none"];
 /// The size of each server's disk for Ceph, in GiB. The OS gets the smaller disk.
 const DATA: u32 = 100;
 /// Switches Java's optimising compiler off, which would take most of an emulated processor for many minutes.
@@ -87,8 +90,9 @@ fn switch_on(switch: &Switch, medium: &Disk, number: u8) -> Result<Machine> {
 fn discover(cluster: &Cluster, servers: &[Machine]) -> Result<()> {
     let console = servers.first().context("no server")?.console();
     let table = console.until("all servers are found", REACTION, || {
-        let table = run(&mut cluster.discover(&[])?)?;
-        ensure!(table.lines().count() == 1 + servers.len(), "{table}");
+        let table = run(&mut cluster.discover(&ANSWERS)?)?;
+        let rows = table.lines().skip_while(|line| !line.starts_with("node "));
+        ensure!(rows.count() == 1 + servers.len() && !table.starts_with("node "), "{table}");
         Ok(table)
     })?;
     eprintln!("{table}");
@@ -96,15 +100,9 @@ fn discover(cluster: &Cluster, servers: &[Machine]) -> Result<()> {
     fs::rename(file.with_extension("proposed.yaml"), &file).context("no proposed cluster file")
 }
 
-/// Changes what the comments in the cluster file ask for: names and networks. Leaves one coordinator, and checks the
-/// file.
+/// Changes the names, leaves one coordinator, and checks the file.
 fn fill_in(cluster: &Cluster) -> Result<()> {
     cluster.edit(|file| {
-        let upstream = &mut file["networks"]["upstream"]["ipv4"];
-        upstream["subnet"] = "10.10.0.0/24".into();
-        upstream["gateway"] = PEER.into();
-        file["time"]["servers"] = vec![PEER].into();
-        file["dns"]["servers"] = vec![PEER].into();
         file["coordinators"] = vec![1].into();
         let nodes = file["nodes"].as_sequence_mut().into_iter().flatten();
         nodes.zip(NAMES).for_each(|(node, name)| node["name"] = name.into());

@@ -33,26 +33,33 @@ pub(super) struct Given {
     ntp: Vec<Host>,
 }
 
+/// The nodes that need addresses.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Nodes<'a> {
+    /// The interface of this computer that leads to them.
+    pub(super) interface: &'a str,
+    /// The highest ID.
+    pub(super) last_id: u16,
+    /// Whether the cluster file has had no real node.
+    pub(super) are_first: bool,
+}
+
 fn host(text: &str) -> Result<Host, BadValue> {
     Host::try_from(text.to_owned())
 }
 
 impl Given {
-    /// Whether an option gives a part of the network.
-    pub(super) fn is_any(&self) -> bool {
-        self.has_addresses() || !self.dns.is_empty() || !self.ntp.is_empty()
-    }
-
     fn has_addresses(&self) -> bool {
         self.subnet.is_some() || self.gateway.is_some() || self.floating.is_some()
     }
 
-    /// Replaces the lines about the network that are still those of the template. `interface` leads
-    /// to the servers, and `last_id` is the highest node ID.
-    pub(super) fn complete(&self, mut text: String, interface: &str, last_id: u16) -> Result<String> {
-        let mut dns = Some(self.dns.clone()).filter(|given| !given.is_empty());
-        let mut time = Some(self.ntp.clone()).filter(|given| !given.is_empty());
-        let addresses = if lan::is_unedited(&text) {
+    /// Replaces the lines about the network that are still those of the template. A cluster that has
+    /// nodes may run with those, so only options change them there.
+    pub(super) fn complete(&self, mut text: String, nodes: Nodes<'_>) -> Result<String> {
+        let Nodes { interface, last_id, are_first } = nodes;
+        let mut dns = (!self.dns.is_empty()).then(|| self.dns.clone());
+        let mut time = (!self.ntp.is_empty()).then(|| self.ntp.clone());
+        let addresses = if lan::is_unedited(&text) && (are_first || self.has_addresses()) {
             self.addresses(interface, last_id)?
         } else {
             note_kept("--subnet, --gateway or --floating", self.has_addresses());

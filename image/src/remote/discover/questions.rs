@@ -8,13 +8,13 @@ use anyhow::{Context as _, Result};
 use clap::Args;
 use trilith_protocol::discover::protection::{Alerts, Backups, Heartbeat, Receiver};
 use trilith_protocol::discover::sections::Section;
-use trilith_types::names::{Endpoint, NodeId};
+use trilith_types::names::{BadValue, Endpoint, NodeId};
 
 use crate::exit;
 
 const BACKUPS: &str = "Where do nightly backups go? Type an NFS share (nas:/backups), an S3 bucket \
                        (https://s3.example.net/backups), a disk (/dev/disk/by-label/backups), or none";
-const ALERTS: &str = "Who gets alerts? Type a mail address, webhook, or none";
+const ALERTS: &str = "Where do alerts go? Type a mail address, webhook, or none";
 const SMTP: &str = "Which server sends the mail? Type its host and port (mail.example.net:587)";
 const HEARTBEAT: &str = "Do you have a service outside the site that alerts you when the cluster \
                          stops calling its URL? Type yes or no";
@@ -44,7 +44,7 @@ pub(super) struct Answers {
 struct Server(Endpoint);
 
 impl FromStr for Server {
-    type Err = trilith_types::names::BadValue;
+    type Err = BadValue;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         Endpoint::try_from(text.to_owned()).map(Self)
@@ -71,7 +71,7 @@ impl Asking {
             if line.trim().is_empty() {
                 return Ok(None);
             }
-            match line.trim().parse() {
+            match line.trim().parse::<T>() {
                 Ok(answer) => return Ok(Some(answer)),
                 Err(reason) => eprintln!("{reason}"),
             }
