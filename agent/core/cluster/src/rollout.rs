@@ -42,6 +42,7 @@ pub mod outage; // reasons against a shutdown that an operator requests
 pub mod part; // the entries that a hypervisor of a large cluster follows
 pub mod parts; // a node's part in each service, and the cluster's health from all parts
 mod placement; // the nodes that can get VMs
+pub mod readiness; // the VMs that must be ready again on the new release
 mod safety; // reasons against the restart of a node
 #[cfg(test)]
 mod tests;
@@ -290,10 +291,11 @@ impl View {
         self.nodes.iter().filter(meant).map(|(id, member)| (*id, member))
     }
 
-    /// Whether the rollout is complete: every node that it does not skip runs this release or a newer one, and that
-    /// release is proven.
+    /// Whether the rollout is complete: every node that it does not skip runs this release or a newer one, that
+    /// release is proven, and the VMs of the last node are ready.
     pub fn is_over(&self, request: &Request) -> bool {
         self.upgrading.is_none()
+            && self.health.watch.as_ref().is_none_or(|watch| !watch.holds(request))
             && self.meant(request).all(|(_, member)| member.has(&request.version))
     }
 
@@ -311,7 +313,8 @@ impl View {
         (self.hours == Hours::Open && self.is_over(request)).then_some(request.number)
     }
 
-    /// Why the rollout has stopped: the nodes on which the release has failed, with the reasons.
+    /// Why the rollout has stopped: the nodes on which the release has failed and the VMs that are not ready on it, with
+    /// the reasons.
     pub fn failures(&self, request: &Request) -> Vec<Problem> {
         let mut failures: Vec<Problem> = Vec::new();
         for (_, member) in self.meant(request) {
@@ -320,6 +323,7 @@ impl View {
             }
         }
         failures.extend(self.gone());
+        failures.extend_from_slice(self.unready_vms(request));
         failures
     }
 

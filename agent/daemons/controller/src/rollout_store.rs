@@ -1,5 +1,6 @@
 //! The state of the rollout in ZooKeeper: the request, the node upgrade in progress (`turn`), the
-//! rollout lock, the report of every node, and an ephemeral entry for every node that is online.
+//! rollout lock, the report of every node, an ephemeral entry for every node that is online, the VMs
+//! that must be ready again (`watch`), and an ephemeral entry with the probes of each coordinator.
 //!
 //! The access lists permit only the account of the agents. ZooKeeper identifies an account by its
 //! password, so both the new and the former account have access while the password is replaced
@@ -15,6 +16,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::Mutex;
 use trilith_cluster::rollout::majors::{Majors, Service};
 use trilith_cluster::rollout::node_report::NodeReport;
+use trilith_cluster::rollout::readiness::{Probes, Watch};
 use trilith_cluster::rollout::{Next, NodeUpgrade, Phase, Request, Step, blind, part};
 use trilith_node::render::rollout::settings::{ACCOUNT, Settings, TREE};
 use trilith_node::services::owned::rollout::SECRETS;
@@ -63,6 +65,8 @@ pub(crate) struct Seen {
     pub(crate) request: Option<(Request, i32)>,
     pub(crate) upgrading: Option<(NodeUpgrade, i32)>,
     pub(crate) majors: Option<(Majors, i32)>,
+    pub(crate) watch: Option<(Watch, i32)>,
+    pub(crate) probes: BTreeMap<NodeId, Probes>,
     pub(crate) lock: Option<NodeId>,
     pub(crate) reports: BTreeMap<NodeId, NodeReport>,
     pub(crate) alive: BTreeSet<NodeId>,
@@ -131,7 +135,7 @@ impl RolloutStore {
     }
 
     async fn create_folders(&self) -> Result<(), StoreError> {
-        for folder in ["nodes", "alive"] {
+        for folder in ["nodes", "alive", "probes"] {
             self.session().create_folder(&format!("{TREE}/{folder}"), &self.access).await?;
         }
         Ok(())
@@ -205,6 +209,7 @@ impl RolloutStore {
         cache.sync().await?;
         let id = |name: &str| NodeId::try_from(name.parse::<u16>().ok()?).ok();
         let reports = cache.all::<NodeReport>(&format!("{TREE}/nodes"));
+        let probes = cache.all::<Probes>(&format!("{TREE}/probes"));
         let lock = record(cache, "lock")?.map(|(holder, _)| holder);
         if lock == Some(self.me) && !cache.is_own(&format!("{TREE}/lock")) {
             return Err(StoreError::Former);
@@ -214,6 +219,11 @@ impl RolloutStore {
             request: record(cache, "wish")?,
             upgrading: record(cache, "turn")?,
             majors: record(cache, "majors")?,
+            watch: record(cache, "watch")?,
+            probes: probes
+                .into_iter()
+                .filter_map(|(name, it)| Some((id(&name)?, it.value)))
+                .collect(),
             lock,
             reports: reports
                 .into_iter()
@@ -245,6 +255,16 @@ impl RolloutStore {
         }
     }
 
+    /// Writes the probes of this node, for as long as the session lasts.
+    pub(crate) async fn say_probes(&self, probes: &Probes) -> Result<(), StoreError> {
+        let path = format!("{TREE}/probes/{}", self.me);
+        let replace = Change::Replace { path: path.clone(), data: bytes(probes), version: ANY };
+        match self.session().write(replace).await {
+            Err(Error::NoNode) => self.hold(path, bytes(probes)).await,
+            other => Ok(other?),
+        }
+    }
+
     fn create(&self, path: String, value: &impl Serialize) -> Change {
         Change::Create { path, data: bytes(value), access: self.access.clone(), ephemeral: false }
     }
@@ -259,18 +279,26 @@ impl RolloutStore {
         self.replace("majors", majors, seen.majors.as_ref()).await
     }
 
+    /// Replaces the watch, if it and the request for the rollout are still those in `seen`.
+    pub(crate) async fn watch(&self, watch: &Watch, seen: &Seen) -> Result<(), StoreError> {
+        self.if_same_request(seen, self.replacement("watch", watch, seen.watch.as_ref())).await
+    }
+
     async fn replace<T: Serialize>(
         &self,
         name: &str,
         new: &T,
         old: Option<&(T, i32)>,
     ) -> Result<(), StoreError> {
+        refused(self.session().write(self.replacement(name, new, old)).await)
+    }
+
+    fn replacement<T: Serialize>(&self, name: &str, new: &T, old: Option<&(T, i32)>) -> Change {
         let path = format!("{TREE}/{name}");
-        let change = match old {
+        match old {
             None => self.create(path, new),
             Some((_, version)) => Change::Replace { path, data: bytes(new), version: *version },
-        };
-        refused(self.session().write(change).await)
+        }
     }
 
     /// Takes the rollout lock. It is no error if another node holds it: the next round sees that.

@@ -12,6 +12,7 @@ use tracing::info;
 use trilith_cluster::rollout::health::Ceph;
 use trilith_cluster::rollout::local::{Local, permitted};
 use trilith_cluster::rollout::node_report::{AbandonedUpgrade, NodeReport};
+use trilith_cluster::rollout::readiness::Baseline;
 use trilith_cluster::rollout::{
     Health, Hours, Member, Next, NodeUpgrade, Silence, Step, Stranger, View, hours, majors,
     needs_ceph, needs_vms, next, part,
@@ -32,9 +33,11 @@ use crate::host::{self, HostError};
 use crate::patroni::{self, PatroniError};
 use crate::rollout_store::{RolloutStore, Seen, StoreError};
 use crate::{demand, relay};
+use readiness::Readiness;
 
 pub(crate) mod news; // requests and records from the part for VMs
 mod operators; // answers to operators
+mod readiness; // whether VMs are ready before and after the upgrade of their node
 
 /// The longest time between two rounds. The updater and the agent send no notifications of their changes.
 const PERIOD: Duration = Duration::from_secs(3);
@@ -72,6 +75,7 @@ struct Rounds {
     /// The same, as of the beginning of this round.
     requests: Option<Requests>,
     departures: Departures,
+    readiness: Readiness,
     /// The last message that was logged.
     logged: String,
     /// The error of the last round.
@@ -103,6 +107,7 @@ pub(crate) async fn run(
         news,
         requests: None,
         departures,
+        readiness: Readiness::new(),
         logged: String::new(),
         trouble: None,
         last: None,
@@ -114,6 +119,8 @@ pub(crate) async fn run(
     loop {
         let ended = rounds.session().await;
         rounds.stay();
+        // The time without a session must not count against a VM.
+        rounds.readiness = Readiness::new();
         rounds.tell(format!("no ZooKeeper session, connecting again: {ended}"));
         let (urgent, latest) = demand::next_session(&rounds.settings);
         // Only the few nodes with an open request notice an election.
@@ -187,7 +194,21 @@ impl Rounds {
             PERIOD
         };
         self.departures.complete(view.completed(), !view.is_under_way());
-        let next = next(me, &view);
+        if let Some(watch) = self.look_at_vms(&seen, &view) {
+            store.watch(&watch, &seen).await?;
+            return Ok(Pace::AtOnce);
+        }
+        let mut next = next(me, &view);
+        if let Next::Do(step) = &next {
+            match self.baseline(step, &seen, &view) {
+                Baseline::Recorded => {}
+                Baseline::Record(watch) => {
+                    store.watch(&watch, &seen).await?;
+                    return Ok(Pace::AtOnce);
+                }
+                Baseline::Wait(reason) => next = Next::Wait(vec![reason]),
+            }
+        }
         self.tell(next.to_string());
         if !matches!(next, Next::Do(Step::Move(_))) {
             self.move_as_requested(store, &seen).await?;
@@ -287,6 +308,10 @@ impl Rounds {
             store.say(&report).await?;
             seen.reports.insert(me, report);
         }
+        if let Some(probes) = self.probes().filter(|probes| seen.probes.get(&me) != Some(probes)) {
+            store.say_probes(&probes).await?;
+            seen.probes.insert(me, probes);
+        }
         // Mark the node as online only now, so that its report is never older than that mark.
         if !seen.alive.contains(&me) {
             store.appear().await?;
@@ -323,6 +348,7 @@ impl Rounds {
         let health = Health {
             keepers,
             starting,
+            watch: seen.watch.as_ref().map(|(watch, _)| watch.clone()),
             missing_features,
             ..Health::of(&nodes, ceph, self.settings.commits)
         };

@@ -3,9 +3,9 @@ import { watch } from "../state.js";
 import { badge, bar, card, command, empty, facts, heading, html, link, note, progress, shown, table } from "../ui.js";
 
 /** The arguments of `trilith upgrade` that fit the state, by their effect. @param {Overview["rollout"]} rollout */
-function choices({ state, version }) {
+function choices({ state, version, resumable }) {
   if (state === "running" || state === "blocked") return { Pause: "--pause", Abort: "--abort" };
-  if (state === "paused") return { Resume: "--resume", Abort: "--abort" };
+  if (state === "paused" || resumable) return { Resume: "--resume", Abort: "--abort" };
   if (state === "halted") return { "Try again": `${version} --again`, Abort: "--abort" };
   return { "Show the plan": "VERSION --plan", Start: "VERSION" };
 }

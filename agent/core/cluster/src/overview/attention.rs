@@ -147,6 +147,10 @@ fn rollout(answers: &Answers, overview: &Overview) -> Option<Attention> {
     let version = rollout.version.as_ref()?;
     let options = &answers.options;
     let (what, help) = match rollout.state {
+        RolloutState::Halted if rollout.resumable => (
+            "has stopped",
+            format!("check these VMs, then continue with: trilith upgrade --resume{options}"),
+        ),
         RolloutState::Halted => (
             "has stopped",
             format!("remove the cause, then: trilith upgrade {version} --again{options}"),

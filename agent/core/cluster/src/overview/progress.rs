@@ -28,6 +28,9 @@ pub struct Rollout {
     /// Why it has stopped, or why the next node waits.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub reasons: Vec<Problem>,
+    /// Whether VMs that are not ready have stopped it, so that `trilith upgrade --resume` continues it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub resumable: bool,
 }
 
 /// The state of a rollout.
@@ -67,7 +70,8 @@ impl Rollout {
             RequestState::Aborted if done.of == 0 && upgrading.is_none() => return idle,
             RequestState::Aborted => (RolloutState::Aborted, Vec::new()),
         };
-        Self { state, version: Some(request.version.clone()), done, upgrading, reasons }
+        let resumable = state == RolloutState::Halted && view.is_resumable(request);
+        Self { state, version: Some(request.version.clone()), done, upgrading, reasons, resumable }
     }
 }
 
@@ -87,6 +91,9 @@ fn running(view: &View, request: &Request) -> (RolloutState, Vec<Problem>) {
     let failures = view.failures(request);
     if !failures.is_empty() {
         return (RolloutState::Halted, failures);
+    }
+    if let Some(reason) = view.awaited_vms(request) {
+        return (RolloutState::Running, vec![reason]);
     }
     let first = order(view).first().map(|place| place.node);
     let Some(first) = first.filter(|_| view.upgrading.is_none()) else {

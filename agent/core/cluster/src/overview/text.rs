@@ -227,7 +227,7 @@ fn data(storage: &Storage) -> String {
 }
 
 fn progress(rollout: &Rollout) -> String {
-    let Rollout { state, version, done, upgrading, reasons } = rollout;
+    let Rollout { state, version, done, upgrading, reasons, resumable: _ } = rollout;
     let word = match state {
         RolloutState::Unknown => return "unknown: no coordinator reports it".into(),
         RolloutState::Idle => return "none".into(),

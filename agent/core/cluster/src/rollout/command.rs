@@ -27,7 +27,7 @@ pub enum Command {
     },
     /// Begin no further node until the rollout is resumed.
     Pause,
-    /// Continue a paused rollout.
+    /// Continue a rollout that is paused, or that VMs have stopped.
     Resume,
     /// Begin no further node, and end the rollout.
     Abort,
@@ -105,6 +105,11 @@ pub fn command(view: &View, command: &Command, speaker: Operator) -> Result<Requ
     match (request.state, state) {
         (RequestState::Aborted, _) => Err(Refusal::Aborted(request.version)),
         (RequestState::Paused, RequestState::Paused) => Err(Refusal::Paused(request.version)),
+        (RequestState::Running, RequestState::Running) if view.is_resumable(&request) => {
+            // A halt holds only for the number of its rollout.
+            let number = request.number.saturating_add(1);
+            Ok(Request { number, who: speaker.who, at: speaker.at, ..request })
+        }
         (RequestState::Running, RequestState::Running) => Err(Refusal::NotPaused(request.version)),
         (_, state) => Ok(Request { state, who: speaker.who, at: speaker.at, ..request }),
     }

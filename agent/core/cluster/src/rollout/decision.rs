@@ -92,9 +92,8 @@ fn stage(me: NodeId, view: &View, request: &Request) -> Option<Next> {
     if !meant || member.has(&request.version) {
         return None;
     }
-    let failures = view.failures(request);
-    if !failures.is_empty() {
-        return Some(Next::Halted(failures));
+    if !view.failures(request).is_empty() {
+        return Some(view.halted(request));
     }
     if request.state == RequestState::Paused {
         return Some(Next::Wait(vec![paused(request)]));
@@ -130,7 +129,17 @@ pub(super) fn paused(request: &Request) -> Problem {
 
 /// Begins the upgrade of this node, or waits for what prevents it.
 fn begin(me: NodeId, view: &View, request: &Request, member: &Member) -> Next {
-    if member.has(&request.version) || request.without.contains(&me) {
+    if request.without.contains(&me) {
+        return Next::Rest;
+    }
+    // Upgraded nodes report this too, because no other node is left after the last one.
+    if view.is_resumable(request) {
+        return view.halted(request);
+    }
+    if let Some(reason) = view.awaited_vms(request) {
+        return Next::Wait(vec![reason]);
+    }
+    if member.has(&request.version) {
         return Next::Rest;
     }
     let mut reasons = others_are_ready(me, view, request);
@@ -147,7 +156,7 @@ fn begin(me: NodeId, view: &View, request: &Request, member: &Member) -> Next {
         // Checked last: while other nodes come first, these reasons change with each of their restarts.
         reasons = safety::against(view, me);
         // Such a VM may have restarted with the last node, and have its partner on this one.
-        let starting = view.health.starting.iter();
+        let starting = view.health.starting.iter().filter(|name| !view.is_excused(request, name));
         reasons.extend(starting.map(|name| problem("VMs", format!("{name} is not ready"))));
     }
     if !reasons.is_empty() {

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use trilith_types::names::NodeId;
 
 use super::majors::ceph::Versions;
+use super::readiness::Watch;
 use crate::keepers::Keepers;
 use crate::vms::placement::rollout::Vms;
 
@@ -25,6 +26,9 @@ pub struct Health {
     /// The VMs that the rollout may restart, and that are not ready.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub starting: BTreeSet<trilith_types::names::VmName>,
+    /// The VMs that must be ready again on the new release.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub watch: Option<Watch>,
     /// The nodes that lack common CPU features, with these.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub missing_features: BTreeMap<NodeId, trilith_types::vms::features::Features>,

@@ -16,8 +16,16 @@ fn own(view: &View, me: NodeId) -> Vec<Problem> {
     if !coordinates(view, me) {
         return Vec::new();
     }
-    let Health { zookeeper, ceph, patroni, keepers: _, starting: _, missing_features: _, vms: _ } =
-        &view.health;
+    let Health {
+        zookeeper,
+        ceph,
+        patroni,
+        keepers: _,
+        starting: _,
+        watch: _,
+        missing_features: _,
+        vms: _,
+    } = &view.health;
     let database = patroni.as_ref().and_then(|patroni| patroni.members.get(&me));
     let away = has_database(view, me) && matches!(database, None | Some(Database::Away));
     // If Ceph does not answer, nothing is known about the monitor.

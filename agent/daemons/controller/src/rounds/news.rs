@@ -20,7 +20,9 @@ pub(crate) fn send(
     let labels = settings.nodes.iter().map(|(id, node)| (*id, node.labels.clone())).collect();
     let devices = settings.nodes.iter().map(|(id, node)| (*id, node.devices.clone())).collect();
     let (vms, networks) = (snapshot.vms.clone(), Arc::clone(&snapshot.networks));
-    let records = Arc::new(Records { vms, networks, labels, devices, ..Records::default() });
+    let (reports, alive) = (snapshot.nodes.clone(), snapshot.alive.clone());
+    let records =
+        Arc::new(Records { vms, reports, alive, networks, labels, devices, ..Records::default() });
     news.send_if_modified(|last| {
         let before = last.replace(Requests { records, ..requests.clone() });
         before

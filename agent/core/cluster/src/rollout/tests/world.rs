@@ -183,6 +183,7 @@ impl World {
         Health {
             keepers: crate::keepers::Keepers::default(),
             starting: BTreeSet::new(),
+            watch: None,
             missing_features: BTreeMap::new(),
             zookeeper: quorum.iter().map(server).collect(),
             ceph: Some(Ceph {

@@ -20,13 +20,17 @@ use trilith_types::vms::Spec;
 use super::account::{self, Account, Need, Objection};
 use super::{Node, overhead};
 use crate::records::{Table, Versioned};
-use crate::vms::Vm;
+use crate::vms::{NodeVms, Vm};
 
-/// The data for rules and reservations. Without any, a rollout goes by the reports alone.
+/// The data for rules, reservations and the readiness of VMs. Without any, a rollout goes by the reports alone.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Records {
     /// All VMs on record.
     pub vms: Table<VmId, Versioned<Vm>>,
+    /// The reports of the nodes about their VMs.
+    pub reports: Table<NodeId, NodeVms>,
+    /// The nodes that are online for VMs.
+    pub alive: BTreeSet<NodeId>,
     /// The networks of the cluster.
     pub networks: Arc<networks::Records>,
     /// The labels of each node.
