@@ -15,6 +15,7 @@
 //! | `lost-change` | an acknowledged change stays |
 //! | `backup-differs` | a finished backup equals its snapshot |
 //! | `rebuild-overflows` | no OSD is marked out whose data does not fit on the others |
+//! | `rollout-ignores-vm` | no node begins and no rollout ends after a release has broken a VM, until an operator continues |
 //! | `panic` | no daemon and no model panics |
 //!
 //! The modules `settle` and `week` have the rules for the end of a run, and for normal work.
@@ -34,11 +35,13 @@ use crate::{api, operator, power};
 
 mod failures; // fences, power cuts, and the ends of guests
 mod progress; // states that must not last
+mod rollout; // VMs that a release breaks
 #[cfg(test)]
 mod tests;
 
 use failures::Failures;
 use progress::Progress;
+use rollout::Rollout;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -88,6 +91,7 @@ fn report(violations: impl IntoIterator<Item = String>) {
 async fn each_second(shape: &Shape) {
     let (mut failures, mut progress) = (Failures::new(shape), Progress::new(shape));
     let (mut last, mut ends, mut cuts) = (Truth::default(), 0, 0);
+    let mut rollout = Rollout::default();
     for turn in (0..5).cycle() {
         sleep(SECOND).await;
         let truth = Truth::read();
@@ -102,6 +106,7 @@ async fn each_second(shape: &Shape) {
             report(failures.cut(id, &truth));
         }
         report(progress.look(&truth));
+        report(rollout.look(&truth));
         world().model::<Waiting>().0.with(|it| *it = progress.is_waiting());
         if turn == 0 {
             check_lasting();

@@ -178,6 +178,7 @@ fn nodes(fault: &Fault) -> Option<Vec<NodeId>> {
         | Fault::LoseAnswers { .. }
         | Fault::Stall { .. }
         | Fault::Fill { .. }
+        | Fault::BreakVm { .. }
         | Fault::Mains
         | Fault::LoseTarget => return Some(Vec::new()),
     };
@@ -235,6 +236,10 @@ fn begin(fault: &Fault, nodes: &[NodeId]) -> Option<Vec<Undo>> {
         Fault::Stall { vm } => {
             let disk = volumes::disk(&records().vm(vm)?.id, 0);
             knob(move |is_stalled| ceph::stall(&disk, is_stalled), true)
+        }
+        Fault::BreakVm { vm } => {
+            let vm = records().vm(vm)?.clone();
+            knob(node::vms::set_broken, Some((vm.id, node::release(vm.place.node))))
         }
         Fault::Mains => knob(power::ups::fail, true),
         Fault::LoseTarget => knob(backups::cut, true),

@@ -83,11 +83,13 @@ pub(crate) fn contact() -> Option<NodeId> {
     world.random(|rng| rng.choice(reached)).or_else(|| all().next())
 }
 
-/// The release of the last rollout, unless all nodes run it.
+/// The release of the last rollout, unless all nodes run it and the VMs of the last node are ready.
 pub(crate) fn missing_release(records: &Records) -> Option<&Version> {
-    let version = &records.rollout.as_ref()?.version;
+    let request = records.rollout.as_ref()?;
+    let version = &request.version;
+    let is_held = records.watch.as_ref().is_some_and(|watch| watch.holds(request));
     let is_missing = world().servers.keys().any(|id| node::release(*id) < *version);
-    (is_missing || records.upgrading.is_some()).then_some(version)
+    (is_missing || is_held || records.upgrading.is_some()).then_some(version)
 }
 
 /// Carries out an action.
@@ -183,7 +185,7 @@ fn request(action: Action) -> Option<Request> {
 }
 
 /// The request for a VM with a disk and a network card. Each seventh one has no high availability. Each fifth one
-/// releases its memory. With a UPS, there are two classes.
+/// releases its memory. Each sixth one is ready when its guest agent runs. With a UPS, there are two classes.
 pub(crate) fn creation(vm: u16) -> Value {
     let mut body = api::small_vm(&format!("vm{vm}"), MEMORY);
     body["spec"]["nics"] = json!([{"network": UPSTREAM}]);
@@ -191,6 +193,9 @@ pub(crate) fn creation(vm: u16) -> Value {
     body["spec"]["release_memory"] = json!(vm.is_multiple_of(5));
     if world().config.settings.ups.is_some() {
         body["spec"]["startup"] = json!({"class": vm % 2});
+    }
+    if vm.is_multiple_of(6) {
+        body["spec"]["startup"]["ready"] = json!("agent");
     }
     body
 }

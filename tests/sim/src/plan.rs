@@ -124,6 +124,8 @@ pub enum Fault {
     Refuse { node: Who },
     /// The target of the backups does not answer.
     LoseTarget,
+    /// The guest agent of a VM does not run on any release that is newer than that of the VM's present node.
+    BreakVm { vm: u16 },
     /// The UPS has no mains power.
     Mains,
 }
@@ -236,6 +238,7 @@ impl Fault {
                 | Self::Stall { .. }
                 | Self::Refuse { .. }
                 | Self::LoseTarget
+                | Self::BreakVm { .. }
         )
     }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use trilith_cluster::fencing::{Fence, Hold};
 use trilith_cluster::records::TREE;
+use trilith_cluster::rollout::readiness::Watch;
 use trilith_cluster::rollout::{NodeUpgrade, Request};
 use trilith_cluster::shutdown::site::Shutdown;
 use trilith_cluster::vms::{NodeVms, Vm, Volumes};
@@ -38,6 +39,7 @@ pub(crate) struct Records {
     /// The node whose controller has the lock.
     pub(crate) decider: Option<NodeId>,
     pub(crate) rollout: Option<Request>,
+    pub(crate) watch: Option<Watch>,
     /// The node that the rollout upgrades now.
     pub(crate) upgrading: Option<NodeId>,
 }
@@ -106,6 +108,7 @@ impl Records {
             shutdown: all.get(&format!("{TREE}/shutdown")),
             decider: all.get(&format!("{TREE}/lock")),
             rollout: all.get(&format!("{ROLLOUT}/wish")),
+            watch: all.get(&format!("{ROLLOUT}/watch")),
             upgrading: upgrade.map(|it| it.node),
             entries: all.entries,
         }

@@ -10,6 +10,7 @@ use trilith_controller::relay::{Agents, PROGRAM};
 use trilith_host::Parts;
 use trilith_types::names::{NodeId, VmId};
 use trilith_types::status::SubjectStatus;
+use trilith_types::version::Version;
 
 use super::drain;
 use super::libvirt::{self, Libvirt};
@@ -79,13 +80,21 @@ pub(super) struct Guests {
     pub(super) migration: State<RangeInclusive<u64>>,
     /// The VM whose QEMU refuses to move.
     pub(super) fixed: State<Option<VmId>>,
+    /// The VM that new releases break, with the last release on which its guest agent runs.
+    broken: State<Option<(VmId, Version)>>,
     pub(super) ends: State<Vec<End>>,
 }
 
 impl Default for Guests {
     fn default() -> Self {
         let (shutdown, migration) = (State::new(1_000..=20_000), State::new(500..=10_000));
-        Self { shutdown, migration, fixed: State::default(), ends: State::default() }
+        Self {
+            shutdown,
+            migration,
+            fixed: State::default(),
+            broken: State::default(),
+            ends: State::default(),
+        }
     }
 }
 
@@ -135,6 +144,22 @@ pub fn set_guests(shutdown: RangeInclusive<u64>, migration: RangeInclusive<u64>)
 /// Makes the QEMU of a VM refuse all migrations.
 pub fn fix(vm: VmId) {
     world().model::<Guests>().fixed.with(|it| *it = Some(vm));
+}
+
+/// Keeps the guest agent of a VM from running on releases after this one, or ends that fault.
+pub(crate) fn set_broken(broken: Option<(VmId, Version)>) {
+    world().model::<Guests>().broken.with(|it| *it = broken);
+}
+
+/// The VM that new releases break.
+pub(crate) fn broken() -> Option<VmId> {
+    world().model::<Guests>().broken.with(|it| it.as_ref().map(|(vm, _)| vm.clone()))
+}
+
+/// Whether the release of a node breaks a VM.
+pub(crate) fn is_broken(node: NodeId, vm: &VmId) -> bool {
+    let broken = world().model::<Guests>().broken.with(|it| it.clone());
+    broken.is_some_and(|(broken, last_good)| broken == *vm && super::release(node) > last_good)
 }
 
 /// The QEMUs on all servers, each with its VM and the number of its start.

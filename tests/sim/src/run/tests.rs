@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use trilith_cluster::rollout::command::Command;
 use trilith_types::names::NodeId;
 use trilith_types::vms::volumes;
 
@@ -141,6 +142,37 @@ fn vms_pause_in_a_full_pool_and_continue_although_the_controller_restarts() {
         Ok(())
     };
     assert_eq!(checked(&Shape::plain(3), 1, work).unwrap().violation, None);
+}
+
+#[test]
+fn a_rollout_halts_for_a_vm_that_its_release_breaks_although_the_controller_restarts() {
+    let is_broken =
+        || node::vms::executing().iter().any(|(vm, node)| node::vms::is_broken(*node, vm));
+    let operate = async || {
+        let first = NodeId::try_from(1).unwrap();
+        act(Action::Upgrade).await.unwrap();
+        while !is_broken() || records().upgrading.is_some() {
+            assert!(world().elapsed() < Duration::from_mins(30), "vm6 has not moved");
+            sleep(Duration::from_secs(1)).await;
+        }
+        world().server(first).process("controller").unwrap().kill();
+        sleep(Duration::from_mins(4)).await;
+        let view = node::rollout(first).await.unwrap();
+        let failures = view.failures(view.request.as_ref().unwrap());
+        assert!(matches!(&failures[..], [only] if only.object == "vm6"), "{failures:?}");
+        node::command(first, Command::Resume).await.unwrap();
+        settle::wait(Duration::from_mins(15)).await.unwrap();
+    };
+    let work = async || {
+        set_up(6).await?;
+        // The guests boot.
+        sleep(Duration::from_mins(1)).await;
+        faults::inject(Fault::BreakVm { vm: 6 }, operate()).await;
+        Ok(())
+    };
+    let Outcome { violation, story, faults: count, .. } =
+        checked(&Shape::plain(3), 1, work).unwrap();
+    assert_eq!((violation, count), (None, 1), "{story:#?}");
 }
 
 #[test]

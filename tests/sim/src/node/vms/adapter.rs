@@ -126,6 +126,9 @@ impl Adapter {
                 .into_iter()
                 .filter_map(|(vm, it)| Some((vm.clone(), read(vm, it, &mut observed)?)));
             let mut states: BTreeMap<VmId, Seen> = states.collect();
+            for (vm, seen) in &mut states {
+                seen.live.agent &= !super::is_broken(self.libvirt.node, vm);
+            }
             for vm in self.late.vms() {
                 observed.hardware.remove(&vm);
                 observed.stranded.remove(&vm);
