@@ -1,6 +1,7 @@
 //! Tests two servers and a witness: the loss of each machine and of each link, and an upgrade.
 
 use std::cell::RefCell;
+use std::net::TcpListener;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -23,6 +24,8 @@ use crate::vms::{count, process, vm};
 
 const SERVERS: [&str; 2] = ["n1", "n2"];
 const WITNESS: &str = "n3";
+/// A port of the lab, which stands in for that of a VM without a network.
+const PORT: &str = "10.30.0.254:5432";
 
 #[test]
 fn two_servers_survive_the_loss_of_each_machine_and_link() -> Result<()> {
@@ -53,7 +56,7 @@ fn two_servers_are_upgraded_while_their_vms_run() -> Result<()> {
     let (since, mut firmware) = (Instant::now(), Firmware::new(lab));
     let counts = || Ok::<_, anyhow::Error>([count(lab, "on-n1")?, count(lab, "on-n2")?]);
     let before = counts()?;
-    upgrade(lab, &[SECOND, "--detach"])?;
+    halts_for_a_vm_that_is_not_ready(lab, &mut firmware)?;
     let over = format!("all nodes run {SECOND}");
     let seen = RefCell::new(vec![before]);
     let shown = follow(&mut firmware, "the rollout has ended", |_, shown| {
@@ -73,6 +76,26 @@ fn two_servers_are_upgraded_while_their_vms_run() -> Result<()> {
     }
     ensure!(counts()?.iter().zip(before).all(|(now, before)| *now > before));
     restore(lab)
+}
+
+/// Begins the rollout, closes the port of a VM after its move to the upgraded server, and resumes the rollout.
+fn halts_for_a_vm_that_is_not_ready(lab: &Lab, firmware: &mut Firmware<'_>) -> Result<()> {
+    let port = lab.inside(|| Ok(TcpListener::bind(PORT)?))?;
+    port.set_nonblocking(true)?;
+    trilith(lab, &format!("vm set on-n1 --ready {PORT}"))?;
+    upgrade(lab, &[SECOND, "--detach"])?;
+    follow(firmware, "both servers have restarted", |firmware, _| {
+        // With a full backlog, the port would seem to be closed.
+        port.incoming().map_while(Result::ok).for_each(drop);
+        firmware.restarted.iter().filter(|name| *name != WITNESS).count() == SERVERS.len()
+    })?;
+    drop(port);
+    let over = format!("all nodes run {SECOND}");
+    let shown = follow(firmware, "the rollout has halted", |_, shown| {
+        shown.contains("halted: ") || shown.contains(&over)
+    })?;
+    ensure!(shown.contains("halted: on-n1: was ready") && !shown.contains("on-n2"), "{shown}");
+    upgrade(lab, &["--resume", "--detach"]).map(drop)
 }
 
 /// Takes the steps of docs/guides/small-sites.md. The witness has a lower ID than the second server, so it joins first.
