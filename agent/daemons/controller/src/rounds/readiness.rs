@@ -83,7 +83,7 @@ impl Rounds {
         verdict(self.settings.node, view, &evidence, &mut self.readiness.timers, now)
     }
 
-    /// What this node has to record before a step.
+    /// Decides whether this node has to record its ready VMs before a step.
     pub(super) fn baseline(&self, step: &Step, seen: &Seen, view: &View) -> Baseline {
         let records = self.records();
         let evidence = self.requests.is_some().then(|| Evidence::new(view, &records, &seen.probes));

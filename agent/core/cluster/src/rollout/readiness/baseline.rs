@@ -9,7 +9,7 @@ use super::{Evidence, Watch, Watched};
 use crate::rollout::{Step, View};
 use crate::vms::Vm;
 
-/// What must happen before a step of a node's upgrade.
+/// The precondition of a step in the upgrade of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Baseline {
     /// Nothing: the step may be taken.
