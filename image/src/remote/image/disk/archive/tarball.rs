@@ -4,7 +4,7 @@
 //! The appendix "Sparse Formats" of GNU tar's manual describes all four forms.
 
 use std::fs::File;
-use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, SeekFrom};
+use std::io::{self, BufRead as _, BufReader, Read, Seek, SeekFrom};
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, ensure};
@@ -17,6 +17,32 @@ use crate::remote::image::part::{DAMAGED, NO_ROOM, Part, Scratch};
 const BLOCK: u64 = 512;
 /// The most extents of a sparse file. Their list is kept in memory.
 const MOST_EXTENTS: u64 = 1 << 24;
+/// The most bytes in all headers of an archive. The crate `tar` keeps names and maps of any length in memory.
+const MOST_HEADERS: usize = 128 << 20;
+
+/// An archive of which only the headers are read. A read fails behind [`MOST_HEADERS`].
+struct Headers {
+    file: File,
+    /// The number of bytes read so far.
+    count: usize,
+}
+
+impl Read for Headers {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.count > MOST_HEADERS {
+            return Err(io::Error::other("the headers of the archive are too large"));
+        }
+        let count = self.file.read(buffer)?;
+        self.count += count;
+        Ok(count)
+    }
+}
+
+impl Seek for Headers {
+    fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
+        self.file.seek(to)
+    }
+}
 
 /// A regular file in the archive.
 struct Stored {
@@ -35,8 +61,12 @@ struct Sparse {
 
 /// The regular files of an archive that is a whole file.
 pub(super) fn members(whole: &Part, scratch: &Scratch) -> Result<Vec<Member>> {
+    let mut archive = Archive::new(Headers { file: File::open(&whole.path)?, count: 0 });
     let mut all = Vec::new();
-    for Stored { name, data, sparse } in list(whole).context(DAMAGED)? {
+    for entry in archive.entries_with_seek()? {
+        let file = Stored::read(&mut entry.context(DAMAGED)?, whole).context(DAMAGED)?;
+        let Some(Stored { name, data, sparse }) = file else { continue };
+        // Only one map is in memory at a time.
         let part = match sparse {
             Some(sparse) => sparse.unpack(&data, scratch)?,
             None => data,
@@ -46,30 +76,23 @@ pub(super) fn members(whole: &Part, scratch: &Scratch) -> Result<Vec<Member>> {
     Ok(all)
 }
 
-fn list(whole: &Part) -> Result<Vec<Stored>> {
-    let mut archive = Archive::new(File::open(&whole.path)?);
-    let mut all = Vec::new();
-    for entry in archive.entries_with_seek()? {
-        let mut entry = entry?;
+impl Stored {
+    /// `None`: the entry is no regular file.
+    fn read(entry: &mut Entry<'_, Headers>, whole: &Part) -> Result<Option<Self>> {
         let kind = entry.header().entry_type();
         let data =
             Part { path: whole.path.clone(), start: entry.raw_file_position(), size: entry.size() };
-        let mut file = Stored { name: entry.path()?.into_owned(), data, sparse: None };
+        let mut file = Self { name: entry.path()?.into_owned(), data, sparse: None };
         if kind.is_gnu_sparse() {
             file.read_gnu_map(entry.header().as_gnu().context("a header has the wrong format")?)?;
         } else if kind.is_file() {
-            file.read_pax_map(&mut entry)?;
+            file.read_pax_map(entry)?;
         }
         let end = file.data.start.saturating_add(file.data.size);
         ensure!(end <= whole.size, "the archive ends within a file");
-        if kind.is_file() || kind.is_gnu_sparse() {
-            all.push(file);
-        }
+        Ok((kind.is_file() || kind.is_gnu_sparse()).then_some(file))
     }
-    Ok(all)
-}
 
-impl Stored {
     /// Reads the map in a header, and in the blocks that continue it.
     fn read_gnu_map(&mut self, header: &GnuHeader) -> Result<()> {
         let mut map = Vec::<u64>::new();
@@ -97,7 +120,7 @@ impl Stored {
     }
 
     /// Reads the map if the extended header marks the file as sparse. Versions 0.0 and 0.1 have it in that header.
-    fn read_pax_map(&mut self, entry: &mut Entry<'_, File>) -> Result<()> {
+    fn read_pax_map(&mut self, entry: &mut Entry<'_, Headers>) -> Result<()> {
         let mut size = None;
         let mut map = Vec::<u64>::new();
         for record in entry.pax_extensions()?.into_iter().flatten().flatten() {
@@ -192,6 +215,20 @@ mod tests {
             assert_eq!(all[0].0, PathBuf::from("disk"), "{form}");
             assert!(all[0].1.read(0, 2 << 20).unwrap() == content, "{form}");
         }
+    }
+
+    #[test]
+    fn a_huge_name_is_refused_before_it_fills_the_memory() {
+        let mut header = tar::Header::new_gnu();
+        header.set_entry_type(tar::EntryType::GNULongName);
+        header.set_size(1 << 30);
+        header.set_cksum();
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::write(file.path(), header.as_bytes()).unwrap();
+        file.as_file().set_len(2 << 30).unwrap();
+        let whole = Part::whole(file.path()).unwrap();
+        let error = format!("{:#}", members(&whole, &Scratch::new().unwrap()).unwrap_err());
+        assert!(error.contains("too large"), "{error}");
     }
 
     #[test]
