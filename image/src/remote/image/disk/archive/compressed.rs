@@ -16,6 +16,10 @@ use crate::remote::image::part::{DAMAGED, Scratch};
 use crate::remote::packed::DICTIONARY_KIB;
 
 const UNREADABLE: &str = "the archive is encrypted, or has a rare kind of compression: unpack it, and give the disk in it";
+const TOO_MANY: &str = "the archive has too many files: unpack it, and give the disk in it";
+
+/// The most files in an archive. Each takes memory and a temporary file, however well their list is compressed.
+const MOST_FILES: usize = 1 << 16;
 
 /// The regular files of a zip archive.
 pub(super) fn zip(path: &Path, scratch: &Scratch) -> Result<Vec<Member>> {
@@ -25,6 +29,7 @@ pub(super) fn zip(path: &Path, scratch: &Scratch) -> Result<Vec<Member>> {
     let mut files = Vec::new();
     while let Some(record) = records.next_entry().context(DAMAGED)? {
         ensure!(!record.flags().is_encrypted(), UNREADABLE);
+        ensure!(files.len() < MOST_FILES, TOO_MANY);
         if !record.is_dir() && !record.mode().is_symlink() {
             let name = relative(&String::from_utf8_lossy(record.file_path().as_bytes()));
             let entry = archive.get_entry(record.wayfinder()).context(DAMAGED)?;
@@ -58,6 +63,7 @@ pub(super) fn seven_zip(path: &Path, scratch: &Scratch) -> Result<Vec<Member>> {
     let archive =
         ArchiveReader::new_with_memory_limit(File::open(path)?, Password::empty(), memory);
     let mut archive = archive.map_err(explained)?;
+    ensure!(archive.archive().files.len() <= MOST_FILES, TOO_MANY);
     // Several threads would keep whole blocks in memory.
     archive.set_thread_count(1);
     let mut all = Vec::new();
@@ -125,6 +131,19 @@ mod tests {
         let (mut bytes, record) = sample();
         bytes[record + 46..][..3].copy_from_slice(b"..\\");
         assert_eq!(names(&bytes).unwrap(), ["first", "second"].map(PathBuf::from));
+    }
+
+    #[test]
+    fn a_zip_archive_with_too_many_files_is_refused() {
+        let mut bytes = Vec::new();
+        let mut archive = ZipArchiveWriter::new(&mut bytes);
+        for _ in 0..=MOST_FILES {
+            let (mut entry, config) = archive.new_file("empty").start().unwrap();
+            let (_, descriptor) = config.wrap(&mut entry).finish().unwrap();
+            entry.finish(descriptor).unwrap();
+        }
+        archive.finish().unwrap();
+        assert_eq!(names(&bytes).unwrap_err().to_string(), TOO_MANY);
     }
 
     #[test]
