@@ -324,16 +324,20 @@ fn a_refused_download_leaves_no_file() {
     refuses("in the future", |site| site.publish(2, |it| it["date"] = date(1).into()));
     refuses("not for amd64", |site| site.publish(2, |it| it["architecture"] = "arm64".into()));
     refuses("a newer `trilith`", |site| site.publish(2, |it| it["format"] = 2.into()));
-    refuses("has no root", |site| site.publish(2, |it| it["root_hash"] = "a".repeat(64).into()));
     refuses("404", |site| drop(site.served().files.remove(PACKED)));
 }
 
 #[test]
 fn a_part_that_differs_from_the_manifest_leaves_no_build() {
-    let site = Site::new();
-    site.publish(2, |it| it["files"]["trilith_2.efi"]["sha256"] = "a".repeat(64).into());
-    assert_refused(&site.get(), "trilith_2.efi: its SHA-256");
-    assert!(site.left().iter().all(|it| it.starts_with(".download-")), "{:?}", site.left());
+    for (digest, reason) in [
+        ("/files/trilith_2.efi/sha256", "trilith_2.efi: its SHA-256"),
+        ("/root_hash", "has no root"),
+    ] {
+        let site = Site::new();
+        site.publish(2, |it| *it.pointer_mut(digest).unwrap() = "a".repeat(64).into());
+        assert_refused(&site.get(), reason);
+        assert!(site.left().iter().all(|it| it.starts_with(".download-")), "{:?}", site.left());
+    }
 }
 
 #[test]
