@@ -17,7 +17,7 @@ use trilith_common::builds::{FOLDER, complete_in, newest};
 use trilith_common::folders::remove;
 use trilith_lifecycle::release::description::Description;
 use trilith_types::architecture::Architecture;
-use trilith_types::names::sha256_hex;
+use trilith_types::names::{RootHash, sha256_hex};
 use trilith_types::version::Version;
 use url::Url;
 
@@ -160,6 +160,11 @@ impl Offer<'_> {
     /// The version of the release.
     pub(crate) fn version(&self) -> &Version {
         &self.manifest.version
+    }
+
+    /// The root hash of the release.
+    pub(crate) fn root_hash(&self) -> &RootHash {
+        &self.manifest.root_hash
     }
 
     /// Returns the size of the disk image, in bytes.

@@ -6,7 +6,7 @@ use trilith_common::folders::remove;
 use trilith_lifecycle::release::description::Description;
 use trilith_types::version::Version;
 
-use super::plan::{Recipe, check_download};
+use super::plan::{Recipe, check_download, check_one_build};
 use super::{BUILDS, Outcome, Routine, Way};
 use crate::cluster::config;
 use crate::exit::Exit;
@@ -51,6 +51,9 @@ impl Routine<'_> {
 
     /// Checks that the offer can replace the present releases, and only then downloads and publishes it.
     fn download(&mut self, way: &Way<'_>, offer: &Offer<'_>, base: &Version) -> Result<Outcome> {
+        for (running, _) in self.facts.builds() {
+            check_one_build(running, (offer.version(), offer.root_hash()))?;
+        }
         let offered = recipe(offer.version(), &offer.description()?)?;
         for present in self.recipes(way, base)? {
             check_download(&present, &offered, self.options.no_site)?;

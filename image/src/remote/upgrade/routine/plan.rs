@@ -213,6 +213,17 @@ pub(super) fn check_site(base: &Version, has_site: Option<bool>, is_decided: boo
     }
 }
 
+/// Checks that a download does not give the version of a running build to another one. Rollouts compare only versions,
+/// so the nodes would go on running different builds.
+pub(super) fn check_one_build(running: Build<'_>, offered: (&Version, &RootHash)) -> Result<()> {
+    let (version, hash) = running;
+    ensure!(
+        version != offered.0 || hash.is_none_or(|it| it == offered.1),
+        "a node runs another build of {version} than the download: wait for a newer one, or use --build"
+    );
+    Ok(())
+}
+
 /// Checks that a download keeps what a build would keep of the present release. `drops_site` stands for --no-site.
 pub(super) fn check_download(present: &Recipe, offered: &Recipe, drops_site: bool) -> Result<()> {
     let Recipe { version, variant, origin } = present;

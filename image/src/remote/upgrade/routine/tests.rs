@@ -5,10 +5,10 @@ use trilith_common::builds::{Origin, Variant};
 use trilith_common::debian::Debian;
 use trilith_common::kernel::Kernel;
 use trilith_types::architecture::Architecture;
-use trilith_types::names::Channel;
+use trilith_types::names::{Channel, RootHash};
 use trilith_types::yaml;
 
-use super::plan::{Recipe, check_download, check_site, has_begun, next_version};
+use super::plan::{Recipe, check_download, check_one_build, check_site, has_begun, next_version};
 use super::*;
 use crate::release::publisher::Published;
 use crate::remote::upgrade::upload::ensure_no_rollout;
@@ -204,6 +204,16 @@ fn only_a_release_that_a_node_needs_and_the_folder_lacks_is_downloaded() {
     assert_eq!(needs(&[(1, "1"), (2, "2")], &[], "2"), Ok(true));
     assert_eq!(needs(&[(1, "1")], &["2 stable"], "2"), Ok(false));
     assert!(needs(&[(1, "2")], &[], "1").unwrap_err().contains("is older than"));
+}
+
+#[test]
+fn a_download_is_no_second_build_of_a_running_version() {
+    let [own, offered] = ["a", "b"].map(|it| RootHash::try_from(it.repeat(64)).unwrap());
+    let accepts = |running: &str, hash: Option<&RootHash>| {
+        check_one_build((&version(running), hash), (&version("2"), &offered)).is_ok()
+    };
+    assert!(accepts("1", Some(&own)) && accepts("2", Some(&offered)) && accepts("2", None));
+    assert!(!accepts("2", Some(&own)));
 }
 
 #[test]
