@@ -84,7 +84,10 @@ pub(super) fn run(options: &Options) -> Result<Exit> {
     let text = if options.json {
         serde_json::to_string_pretty(&report)?
     } else if report.is_outdated() {
-        format!("{}\nto install them, run `trilith upgrade --build`", report.text())
+        format!(
+            "{}\nto install them, run `trilith upgrade` with --build or --download",
+            report.text()
+        )
     } else {
         report.text()
     };

@@ -31,6 +31,11 @@ fn problem(name: &str, text: String, help: String) -> Attention {
     Attention::new(name, Urgency::Later, Cause::Updates, text, help)
 }
 
+/// The advice for a cluster that needs a new release. The nodes do not know whether the site builds or downloads.
+fn new_release(answers: &Answers) -> String {
+    format!("get a release with --download, or build one: {}", answers.command("upgrade --build"))
+}
+
 /// A release that is older than the checked one lacks its fixes as well.
 fn pending(answers: &Answers, check: Option<&Fixes>, oldest: &Version) -> Option<Attention> {
     let Fixes { security, .. } =
@@ -38,7 +43,7 @@ fn pending(answers: &Answers, check: Option<&Fixes>, oldest: &Version) -> Option
     let (named, more) = security.split_at(security.len().min(NAMED));
     let more = if more.is_empty() { String::new() } else { format!(" and {} more", more.len()) };
     let text = format!("Debian has security fixes for {}{more}", named.join(", "));
-    let found = problem("security fixes", text, answers.command("upgrade --build"));
+    let found = problem("security fixes", text, new_release(answers));
     Some(found.so("the nodes have known vulnerabilities").about(security))
 }
 
@@ -64,8 +69,7 @@ fn old(answers: &Answers, check: Option<&Fixes>, oldest: &Version) -> Option<Att
     };
     let age = counted(usize::try_from(days).unwrap_or_default(), "day");
     let text = format!("the nodes have had no upgrade for {age}");
-    (!check.is_some_and(is_current))
-        .then(|| problem("old release", text, answers.command("upgrade --build")))
+    (!check.is_some_and(is_current)).then(|| problem("old release", text, new_release(answers)))
 }
 
 #[cfg(test)]
