@@ -55,13 +55,15 @@ fn start_probe(address: SocketAddr) -> watch::Receiver<Option<bool>> {
 }
 
 impl Rounds {
-    /// Whether this node probes ports, and may decide about the VMs.
+    /// Whether this node probes ports, and may decide about the VMs. Without the records, it knows no port and each VM
+    /// would seem to be deleted, so other nodes must not wait for it.
     fn is_prober(&self) -> bool {
         let seat = self.settings.nodes.get(&self.settings.node);
-        self.settings.records.is_some() && seat.is_some_and(|it| it.coordinator && !it.witness)
+        let has_records = self.settings.records.is_some() && self.requests.is_some();
+        has_records && seat.is_some_and(|it| it.coordinator && !it.witness)
     }
 
-    /// The results of this node; `None`: it probes no ports at any time.
+    /// The results of this node; `None`: it takes no part in the probes.
     pub(super) fn probes(&self) -> Option<Probes> {
         let results = self.readiness.ports.iter().filter_map(|(port, result)| {
             let is_open = (*result.borrow())?;
@@ -72,8 +74,7 @@ impl Rounds {
 
     /// Follows the ports that the rollout needs, and returns the watch if this node has to replace it.
     pub(super) fn look_at_vms(&mut self, seen: &Seen, view: &View) -> Option<Watch> {
-        // Before the records are read, each VM would seem to be deleted.
-        if !self.is_prober() || self.requests.is_none() {
+        if !self.is_prober() {
             return None;
         }
         let records = self.records();
