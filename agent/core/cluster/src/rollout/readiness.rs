@@ -1,8 +1,8 @@
 //! Halts a rollout if a VM was ready before it came to an upgraded node, and is not ready there.
 //!
 //! 1. Before a node moves or ends a VM for its upgrade, it records in the [`Watch`] which of its VMs are ready
-//!    ([`baseline`]).
-//! 2. When the upgrade of that node has ended, one coordinator looks at these VMs ([`verdict`]). It removes each one
+//!    ([`baseline()`]).
+//! 2. When the upgrade of that node has ended, one coordinator looks at these VMs ([`verdict()`]). It removes each one
 //!    that is ready again, and records a [`Halt`] if the time of all others is over.
 //! 3. While the watch has a VM or a halt, no node begins, and the rollout is not over.
 //!
