@@ -129,7 +129,7 @@ struct What {
     /// Pause the rollout. A node that is restarting completes its upgrade.
     #[arg(long)]
     pause: bool,
-    /// Continue the paused rollout.
+    /// Continue a rollout that is paused, or that VMs have stopped.
     #[arg(long)]
     resume: bool,
     /// End the rollout. Nodes that run the new release keep it.
