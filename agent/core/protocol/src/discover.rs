@@ -22,6 +22,7 @@ use trilith_types::machine_marks::is_example_mac;
 use trilith_types::names::{EndorsementKey, IfName, MacAddr};
 
 pub mod copies; // the copies of the data in a new site of one or two servers
+mod defaults; // the rules for OSDs in `node_defaults`
 mod disks; // the disk rules of a new node
 pub mod lan; // the addresses, DNS and time servers of a new cluster
 pub mod leftovers; // data of other systems on the disks

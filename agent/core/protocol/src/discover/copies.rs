@@ -1,6 +1,7 @@
 //! Chooses the copies of the data for a new site of one or two servers.
 
 use super::Found;
+use super::defaults::Defaults;
 use super::disks::Disks;
 use super::sections::Section;
 
@@ -52,6 +53,8 @@ pub(super) struct Site<'a> {
     pub(super) has_witness: bool,
     /// Whether a server with one disk has an OSD on it.
     pub(super) shares_disks: bool,
+    /// The rules for OSDs that they share.
+    pub(super) defaults: &'a Defaults,
 }
 
 impl Site<'_> {
@@ -76,13 +79,17 @@ impl Site<'_> {
     /// The settings of Ceph. `None`: those of the template fit.
     fn ceph(&self, present: Option<&str>) -> Option<&'static str> {
         let count = |found: &&Found| {
-            Disks::new(&found.server.disks).osd_count(&found.server.late_drivers, self.shares_disks)
+            Disks::new(&found.server.disks).osd_count(
+                &found.server.late_drivers,
+                self.shares_disks,
+                self.defaults,
+            )
         };
         let osds: Vec<usize> = self.servers.iter().map(count).filter(|osds| *osds > 0).collect();
         match osds.as_slice() {
             [1] => Some(ONE_DISK),
             [_] => Some(ONE_SERVER),
-            _ if present == Some(FOUR) => (!self.fits_four()).then_some(TWO),
+            _ if present == Some(FOUR) => (osds != [2, 2] || !self.fits_four()).then_some(TWO),
             [_, _] if present.is_none() => Some(TWO),
             _ => None,
         }

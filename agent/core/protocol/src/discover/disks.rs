@@ -12,7 +12,9 @@ use trilith_lifecycle::disks::{is_virtual, size};
 use trilith_lifecycle::slots::LEAST;
 use trilith_node::diagnosis::disks::Disk;
 use trilith_node::hardware_report::quoted;
+use trilith_types::yaml::Value;
 
+use super::defaults::{self, Defaults, flow};
 use super::leftovers::kinds;
 
 /// The GiB that the system keeps of a disk with an OSD, each with the least GiB of that disk. The last
@@ -72,22 +74,80 @@ impl<'a> Disks<'a> {
         row.map(|(system, _)| system)
     }
 
-    /// The number of OSDs that [`Self::rules`] gives the node.
-    pub(super) fn osd_count(&self, late: &BTreeMap<String, String>, may_share: bool) -> usize {
+    /// The disks that a person's rules in `node_defaults` give to Ceph. `None`: there are no such
+    /// rules, or they do not fit this server.
+    fn inherited(
+        &self,
+        late: &BTreeMap<String, String>,
+        defaults: &Defaults,
+    ) -> Option<Vec<&'a str>> {
+        let system = self.system(late)?.name;
+        let selected = |rule: &Value| self.selected(&flow(rule));
+        let mut all = Vec::new();
+        for rule in defaults.chosen.as_ref()? {
+            let is_shared = !rule["system_size"].is_null();
+            let disks = match rule.get("disk") {
+                None => vec![system],
+                // It must be the rule of the system disk, which the node replaces.
+                Some(_) if is_shared => return None,
+                Some(disk) => selected(disk),
+            };
+            let db = rule["db"].get("disk").map(selected);
+            let fits = disks.len() == defaults::count(rule)
+                && disks.contains(&system) == is_shared
+                && db.is_none_or(|db| db.iter().any(|name| *name != system));
+            all.extend(fits.then_some(disks)?);
+        }
+        Some(all)
+    }
+
+    /// The number of disks with OSDs that the node has with [`Self::rules`].
+    pub(super) fn osd_count(
+        &self,
+        late: &BTreeMap<String, String>,
+        may_share: bool,
+        defaults: &Defaults,
+    ) -> usize {
+        if let Some(inherited) = self.inherited(late, defaults) {
+            return inherited.len();
+        }
         self.for_ceph(late).len() + usize::from(may_share && self.system_size(late).is_some())
     }
 
     /// The lines for the node, without indentation. `may_share`: a single disk also gets an OSD.
-    pub(super) fn rules(&self, late: &BTreeMap<String, String>, may_share: bool) -> Vec<String> {
+    pub(super) fn rules(
+        &self,
+        late: &BTreeMap<String, String>,
+        may_share: bool,
+        defaults: &Defaults,
+    ) -> Vec<String> {
         let (usable, system) = (self.usable(), self.system(late));
         let mut lines = match system.and_then(|disk| self.exact(disk)) {
             Some(rule) => vec![format!("system_disk: {rule}")],
             None => vec!["# It has no disk for the OS.".to_owned()],
         };
         lines.extend(not_blank(system.as_slice(), "wipe"));
+        if let Some(names) = self.inherited(late, defaults) {
+            let mut disks = usable;
+            disks.retain(|disk| {
+                names.contains(&disk.name) && Some(disk.name) != system.map(|it| it.name)
+            });
+            let remark = "# Ceph gets the disks that `node_defaults.osds` chooses.".to_owned();
+            return [remark]
+                .into_iter()
+                .chain(not_blank(&disks, "overwrite"))
+                .chain(lines)
+                .collect();
+        }
+        if defaults.chosen.is_some() {
+            lines.push(
+                "# The disks do not fit `node_defaults.osds`, which this list replaces.".to_owned(),
+            );
+        }
+        let settings = &defaults.settings;
         if let Some(size) = self.system_size(late).filter(|_| may_share) {
             lines.push(format!(
-                "osds: [{{system_size: {size}GiB}}] # Ceph gets the rest of the disk"
+                "osds: [{{system_size: {size}GiB{settings}}}] # Ceph gets the rest of the disk"
             ));
             return lines;
         }
@@ -97,7 +157,8 @@ impl<'a> Disks<'a> {
         }
         lines.push(if others.is_empty() { "osds: []" } else { "osds:" }.to_owned());
         for (kind, disks) in others {
-            let rules = self.osds(kind, &disks).into_iter().map(|rule| format!("  - {{{rule}}}"));
+            let rules =
+                self.osds(kind, &disks).into_iter().map(|rule| format!("  - {{{rule}{settings}}}"));
             lines.extend(not_blank(&disks, "overwrite").map(|remark| format!("  {remark}")));
             lines.extend(rules);
         }

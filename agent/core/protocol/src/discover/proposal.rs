@@ -8,6 +8,7 @@ use trilith_types::machine_marks::MachineMark;
 use trilith_types::names::{IfName, NodeId, NodeName, size};
 
 use super::copies::Site;
+use super::defaults::Defaults;
 use super::disks::Disks;
 use super::sections::{Section, has_own_settings, id, without_request};
 use super::table::model;
@@ -16,7 +17,7 @@ use super::{Found, is_example, is_template, links};
 /// The comment above nodes that replace those of the template.
 const FOUND: &str = "\
 # `trilith discover` has found these servers. CHANGE their names if you like, and check links and
-# disks.
+# disks. The `osds` of a node replace those in `node_defaults`, so `encrypted: true` belongs here.
 ";
 
 /// A cluster file with the found servers.
@@ -60,19 +61,22 @@ pub fn propose(text: &str, config: &Config, found: &[Found]) -> Result<Proposal,
     let (mut free, mut names, mut new) = (free(config), Vec::new(), Vec::new());
     let witness = witness(config, found);
     let shares_disks = shares_disks(config, found);
-    let lines = |head: &str, server: &Found| entry(head, &links, server, found, shares_disks);
+    let defaults = Defaults::of(text);
+    let lines = |head: &str, server: &Found, defaults: &Defaults| {
+        entry(head, &links, server, found, shares_disks, defaults)
+    };
     for server in found {
         let name = if let Some(node) = server.server.nodes(config).first() {
             node.name.to_string()
         } else if let Some((node, _)) = witness.filter(|(_, it)| *it == server) {
             let head = format!("- id: {}\n  name: {}\n  witness: true", node.id, node.name);
-            let all = lines(&head, server).into_iter();
+            let all = lines(&head, server, &Defaults::default()).into_iter();
             // The rules for OSDs come last.
             new.push((node.id, all.take_while(|it| !it.starts_with("  osds:")).collect()));
             node.name.to_string()
         } else {
             let (id, name) = free.next().ok_or(Refusal::NoId)?;
-            new.push((id, lines(&format!("- id: {id}\n  name: {name}"), server)));
+            new.push((id, lines(&format!("- id: {id}\n  name: {name}"), server, &defaults)));
             name
         };
         names.push(name);
@@ -108,7 +112,8 @@ pub fn propose(text: &str, config: &Config, found: &[Found]) -> Result<Proposal,
     if is_template(config) {
         let small = witness.map(|(_, server)| server);
         let servers = found.iter().filter(|server| Some(*server) != small).collect();
-        text = Site { servers, has_witness: small.is_some(), shares_disks }.fit(&text);
+        text = Site { servers, has_witness: small.is_some(), shares_disks, defaults: &defaults }
+            .fit(&text);
     }
     Ok(Proposal { text, names, added, missing: config.nodes.len().saturating_sub(ids.len()) })
 }
@@ -154,6 +159,7 @@ fn entry(
     found: &Found,
     all: &[Found],
     shares_disk: bool,
+    defaults: &Defaults,
 ) -> Vec<String> {
     let server = &found.server;
     let (model, memory) = (model(server), size(server.memory));
@@ -164,7 +170,7 @@ fn entry(
     text.extend(links::lines(links, found).into_iter().map(|line| format!("    {line}")));
     text.extend(
         Disks::new(&server.disks)
-            .rules(&server.late_drivers, shares_disk)
+            .rules(&server.late_drivers, shares_disk, defaults)
             .into_iter()
             .map(|line| format!("  {line}")),
     );

@@ -132,6 +132,31 @@ fn the_system_keeps_less_of_a_small_disk() {
 }
 
 #[test]
+fn edited_defaults_for_osds_reach_new_nodes() {
+    let example = "- disk: {kind: nvme, min_size: 400GB}";
+    for (rule, disks, is_inherited, per_disk) in [
+        ("disk: {kind: nvme, min_size: 400GB}, per_disk: 2", 3, false, 2),
+        ("disk: {kind: nvme, min_size: 400GB}", 1, false, 1),
+        ("disk: {kind: hdd}, count: 2, per_disk: 2", 3, true, 2),
+        ("disk: {kind: hdd}, count: 3, per_disk: 2", 3, false, 1),
+        ("system_size: 40GiB", 3, true, 1),
+    ] {
+        let file = template().replace(example, &format!("- {{{rule}, encrypted: true}}"));
+        let mut found = three_equal_servers();
+        for Found { server, .. } in &mut found {
+            server.disks.truncate(disks);
+        }
+        let text = propose(&file, &load(&file).unwrap(), &found).unwrap().text;
+        assert_eq!(text.contains("\n    osds:"), !is_inherited, "{text}");
+        for node in load(&text).unwrap().nodes.values() {
+            let osds: Vec<_> =
+                node.osds.iter().map(|it| (it.encrypted, it.per_disk.get())).collect();
+            assert_eq!(osds, [(true, per_disk)], "{text}");
+        }
+    }
+}
+
+#[test]
 fn an_edited_node_of_the_template_is_not_replaced() {
     let file = template().replace("name: hv2\n", "name: hv2\n    labels: {rack: a}\n");
     let refusal = propose(&file, &load(&file).unwrap(), &three_equal_servers()).unwrap_err();
