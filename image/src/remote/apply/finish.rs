@@ -1,5 +1,6 @@
 //! The end of the command: waits for new nodes, and names the remaining problems and the next commands.
 
+use std::fs;
 use std::thread::sleep;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
@@ -8,16 +9,18 @@ use trilith_cluster::overview::startup::{Startup, Verdict, next_commands};
 use trilith_cluster::overview::{Answer, Answers, Asked, Observations, overview};
 use trilith_cluster::problems::{Attention, Cause, line};
 use trilith_config::cluster_file::Node;
+use trilith_config::operators::{self, Operator, Right};
 use trilith_config::secrets::Secret;
 use trilith_node::diagnosis::STATUS;
 
 use super::Change;
 use super::install::NewServers;
 use super::nodes::each;
+use crate::cluster::operator::FILE as CERTIFICATE;
 use crate::cluster::{Cluster, file};
-use crate::exit;
 use crate::progress::Progress;
 use crate::remote::status::asker;
+use crate::{exit, output};
 
 /// The pause between two overviews. Nodes that reboot cannot announce their return.
 const PERIOD: Duration = Duration::from_secs(2);
@@ -134,6 +137,45 @@ fn name(problems: &[Attention]) {
 /// Prints the next commands.
 pub(super) fn suggest(cluster: &Cluster, next: Next) {
     let options = file::typed(&cluster.file);
-    let lines: Vec<String> = next.iter().map(|it| format!("trilith {it}{options}")).collect();
+    let path = cluster.file.with_file_name(CERTIFICATE);
+    // Reading a pipe would wait forever.
+    let text = path.is_file().then(|| fs::read(&path).ok()).flatten();
+    let own = text.and_then(|text| output::first_certificate(&text));
+    let has_expired =
+        own.as_ref().is_some_and(|it| it.not_after <= jiff::Timestamp::now().as_second());
+    let all = commands(next, own.as_ref().and_then(operators::who).as_ref(), has_expired);
+    let lines: Vec<String> = all.iter().map(|it| format!("trilith {it}{options}")).collect();
     exit::note(&format!("next:\n  {}", lines.join("\n  ")));
+}
+
+/// Puts the command for an admin certificate before commands that need one. `own` has the certificate beside the
+/// cluster file, which is replaced only under the same name.
+fn commands(next: Next, own: Option<&Operator>, has_expired: bool) -> Vec<String> {
+    let is_admin = !has_expired && own.is_some_and(|it| it.right == Right::Upgrade);
+    let person = own.and_then(|it| it.name.split_once(':'));
+    let name = person.map_or_default(|(_, person)| format!(" --name {person}"));
+    let first =
+        (next != SEE_STATUS && !is_admin).then(|| format!("cluster operator --admin{name}"));
+    first.into_iter().chain(next.iter().copied().map(str::to_owned)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_admin_certificate_is_suggested_first() {
+        const IMAGE: &str = "image add debian-13";
+        let own = |name: &str, right| Operator { name: name.to_owned(), right };
+        let (reader, admin) = (own("operator:bob", Right::Look), own("admin", Right::Upgrade));
+        for (own, has_expired, expected) in [
+            (None, false, vec!["cluster operator --admin", IMAGE]),
+            (Some(&reader), false, vec!["cluster operator --admin --name bob", IMAGE]),
+            (Some(&admin), true, vec!["cluster operator --admin", IMAGE]),
+            (Some(&admin), false, vec![IMAGE]),
+        ] {
+            assert_eq!(commands(&[IMAGE], own, has_expired), expected);
+        }
+        assert_eq!(commands(SEE_STATUS, None, false), ["status"]);
+    }
 }
