@@ -156,7 +156,7 @@ fn complete(
     let nodes = Nodes { interface, last_id, are_first };
     let text = options.network.complete(proposal.text.clone(), nodes)?;
     let coordinator = known.full_coordinators().next().context("the cluster has no coordinator")?;
-    let asking = if are_first && !options.yes { Asking::OnTerminal } else { Asking::Never };
+    let asking = Asking::on_terminal(are_first && !options.yes);
     options.answers.complete(text, coordinator.id, asking)
 }
 

@@ -1,7 +1,7 @@
 //! Gets the protection of a new cluster from options, or asks for it on the terminal.
 
 use std::fmt::Display;
-use std::io::{self, IsTerminal as _};
+use std::io::{self, BufRead, IsTerminal as _};
 use std::str::FromStr;
 
 use anyhow::{Context as _, Result};
@@ -51,23 +51,26 @@ impl FromStr for Server {
     }
 }
 
-/// Whether a person is asked for the answers that no option gives.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Asking {
-    OnTerminal,
-    Never,
-}
+/// The input with the answers that no option gives. `None`: nobody is asked.
+pub(super) struct Asking(Option<Box<dyn BufRead>>);
 
 impl Asking {
-    /// Asks until the answer is valid. `None`: there is no terminal, or the answer is empty.
-    fn ask<T: FromStr<Err: Display>>(self, question: &str) -> Result<Option<T>> {
-        if self == Self::Never || !io::stdin().is_terminal() || !io::stderr().is_terminal() {
-            return Ok(None);
+    /// Asks on the terminal, if questions are wanted and there is one.
+    pub(super) fn on_terminal(is_wanted: bool) -> Self {
+        if is_wanted && io::stdin().is_terminal() && io::stderr().is_terminal() {
+            Self(Some(Box::new(io::stdin().lock())))
+        } else {
+            Self(None)
         }
+    }
+
+    /// Asks until the answer is valid. `None`: nobody is asked, or the answer is empty.
+    fn ask<T: FromStr<Err: Display>>(&mut self, question: &str) -> Result<Option<T>> {
+        let Some(input) = &mut self.0 else { return Ok(None) };
         loop {
             eprint!("{question}: ");
             let mut line = String::new();
-            io::stdin().read_line(&mut line).context("cannot read the answer")?;
+            input.read_line(&mut line).context("cannot read the answer")?;
             if line.trim().is_empty() {
                 return Ok(None);
             }
@@ -79,7 +82,7 @@ impl Asking {
     }
 
     /// The value of an option, or else the answer to a question.
-    fn answer<T>(self, option: Option<&T>, question: &str) -> Result<Option<T>>
+    fn answer<T>(&mut self, option: Option<&T>, question: &str) -> Result<Option<T>>
     where
         T: Clone + FromStr<Err: Display>,
     {
@@ -94,7 +97,7 @@ impl Answers {
         &self,
         mut text: String,
         coordinator: NodeId,
-        asking: Asking,
+        mut asking: Asking,
     ) -> Result<String> {
         if Section::find(&text, "backups").is_some() {
             super::note_kept("--backups", self.backups.is_some());
@@ -104,12 +107,12 @@ impl Answers {
         if Section::find(&text, "alerts").is_some() {
             super::note_kept("--alerts", self.alerts.is_some());
         } else if let Some(receiver) = asking.answer(self.alerts.as_ref(), ALERTS)? {
-            text = self.alerts(receiver, asking)?.write(&text);
+            text = self.alerts(receiver, &mut asking)?.write(&text);
         }
         Ok(text)
     }
 
-    fn alerts(&self, receiver: Receiver, asking: Asking) -> Result<Alerts> {
+    fn alerts(&self, receiver: Receiver, asking: &mut Asking) -> Result<Alerts> {
         let mut smtp = None;
         if matches!(receiver, Receiver::Mail(_)) {
             let server = asking.answer(self.smtp.as_ref(), SMTP)?;
@@ -124,5 +127,48 @@ impl Answers {
             }
         };
         Ok(Alerts { receiver, smtp, heartbeat })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FILE: &str = "version: 1\n";
+
+    /// The cluster file after a person has typed these lines.
+    fn after(file: &str, backups: Option<Backups>, typed: &'static str) -> Result<String> {
+        let answers = Answers { backups, alerts: None, smtp: None, heartbeat: None };
+        let asking = Asking(Some(Box::new(typed.as_bytes())));
+        answers.complete(file.to_owned(), NodeId::try_from(1_u16).unwrap(), asking)
+    }
+
+    #[test]
+    fn each_question_is_repeated_until_its_answer_is_valid() {
+        let typed = "no\n nas:/backups \nno\nops@example.net\nmail:x\nmail:587\nmaybe\nyes\n";
+        let text = after(FILE, None, typed).unwrap();
+        for part in ["nas:/backups", "ops@example.net", "mail:587", "secret: heartbeat-url"] {
+            assert!(text.contains(part), "{part} is missing in {text}");
+        }
+    }
+
+    #[test]
+    fn only_the_answer_none_declines() {
+        for typed in ["\n\n", ""] {
+            assert_eq!(after(FILE, None, typed).unwrap(), FILE);
+        }
+        let text = after(FILE, None, "none\nnone\n").unwrap();
+        assert_eq!(text.matches("on purpose").count(), 3, "{text}");
+        assert!(!after(FILE, None, "\nwebhook\n\n").unwrap().contains("heartbeat"));
+        assert!(after(FILE, None, "\nops@example.net\n\n").is_err(), "mail without a server");
+    }
+
+    #[test]
+    fn what_an_option_or_the_file_answers_is_not_asked() {
+        for (file, option) in [(FILE, Some(Backups::None)), ("backups: {}\n", None)] {
+            let text = after(file, option, "none\n").unwrap();
+            assert!(text.contains("receivers: {}"), "{text}");
+            assert_eq!(text.matches("backups:").count(), 1, "{text}");
+        }
     }
 }
