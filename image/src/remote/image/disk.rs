@@ -94,7 +94,7 @@ impl Disk {
         for _ in 0..LAYERS {
             match part.kind()? {
                 Kind::Compressed(program) => {
-                    progress.step(&format!("decompressing with {program}"));
+                    progress.step(&format!("decompressing ({program})"));
                     part = scratch.store(decompressed(part.reader(0)?)?)?;
                 }
                 Kind::Archive(format) => {
