@@ -53,7 +53,7 @@ pub(super) struct Site<'a> {
     pub(super) has_witness: bool,
     /// Whether a server with one disk has an OSD on it.
     pub(super) shares_disks: bool,
-    /// The rules for OSDs that they share.
+    /// The rules for disks that they share.
     pub(super) defaults: &'a Defaults,
 }
 
@@ -99,7 +99,9 @@ impl Site<'_> {
     /// kind and of about one size. Each disk gets all data, and CRUSH may fail to choose one that is
     /// much smaller than the others.
     fn fits_four(&self) -> bool {
-        let disks = |it: &&Found| Disks::new(&it.server.disks).for_ceph(&it.server.late_drivers);
+        let disks = |it: &&Found| {
+            Disks::new(&it.server.disks).for_ceph(&it.server.late_drivers, self.defaults)
+        };
         let each: Vec<_> = self.servers.iter().map(disks).collect();
         let all = each.concat();
         let is_alike = all.iter().all(|(kind, size)| {

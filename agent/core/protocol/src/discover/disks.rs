@@ -49,27 +49,85 @@ impl<'a> Disks<'a> {
         if all.is_empty() { "none".to_owned() } else { all.join(", ") }
     }
 
-    /// The disk for the OS. It is none of the disks in `late`, which the initrd cannot open.
-    fn system(&self, late: &BTreeMap<String, String>) -> Option<&Physical<'a, Disk>> {
-        let bootable = self.usable().into_iter().filter(|disk| !late.contains_key(disk.name));
-        bootable.min_by_key(|disk| {
+    /// The disk for the OS or /var, then its mirror if there is one. Those that `node_defaults`
+    /// chooses are preferred. They are none of the disks in `late`, which the initrd cannot open.
+    fn system(
+        &self,
+        late: &BTreeMap<String, String>,
+        defaults: &Defaults,
+    ) -> Vec<&Physical<'a, Disk>> {
+        let [first, second] = self.chosen_for_system(defaults);
+        let mut disks = self.usable();
+        disks.retain(|disk| !late.contains_key(disk.name));
+        disks.sort_by_key(|disk| {
             let block = &disk.disk.block;
-            (block.kind.is_none_or(|kind| kind == DiskKind::Hdd), block.size)
-        })
+            let is_slow = block.kind.is_none_or(|kind| kind == DiskKind::Hdd);
+            (!first.contains(&disk.name), is_slow, block.size, second.contains(&disk.name))
+        });
+        let mirror = disks.iter().skip(1).find(|disk| second.contains(&disk.name));
+        disks.first().into_iter().chain(mirror).copied().collect()
+    }
+
+    /// The names of the disks that `node_defaults` selects for the OS or /var, and for the mirror.
+    fn chosen_for_system(&self, defaults: &Defaults) -> [Vec<&'a str>; 2] {
+        [&defaults.system, &defaults.mirror]
+            .map(|rule| rule.as_deref().map_or_default(|rule| self.selected(rule)))
+    }
+
+    /// The lines for the disks of [`Self::system`].
+    fn system_rules(&self, system: &[&Physical<'a, Disk>], defaults: &Defaults) -> Vec<String> {
+        let key = if defaults.is_diskless { "var_disk" } else { "system_disk" };
+        let [first, second] = self.chosen_for_system(defaults);
+        let mut all = self.usable();
+        all.retain(|disk| first.contains(&disk.name) || second.contains(&disk.name));
+        let wanted = 1 + usize::from(defaults.mirror.is_some());
+        let is_chosen = system.first().is_some_and(|disk| first.contains(&disk.name));
+        if is_chosen && system.len() == wanted && all.len() == wanted {
+            return vec![format!("# It gets its `{key}` from `node_defaults`.")];
+        }
+        let own = |(key, disk): (&str, &&Physical<'a, Disk>)| {
+            Some(format!("{key}: {}", self.exact(disk)?))
+        };
+        let mut lines: Vec<String> =
+            [key, "mirror_disk"].into_iter().zip(system).map_while(own).collect();
+        if lines.is_empty() {
+            lines.push("# It has no disk for the OS.".to_owned());
+        } else if defaults.system.is_some() || defaults.mirror.is_some() {
+            let mirror = if defaults.mirror.is_some() { " and `mirror_disk`" } else { "" };
+            lines.insert(0, format!("# The disks do not fit `{key}`{mirror} of `node_defaults`, which this replaces."));
+        }
+        lines
+    }
+
+    /// The usable disks that are left beside those of [`Self::system`].
+    fn others(
+        &self,
+        late: &BTreeMap<String, String>,
+        defaults: &Defaults,
+    ) -> Vec<&Physical<'a, Disk>> {
+        let (system, mut others) = (self.system(late, defaults), self.usable());
+        others.retain(|disk| system.iter().all(|it| it.name != disk.name));
+        others
     }
 
     /// The kind and the size of each disk for Ceph.
-    pub(super) fn for_ceph(&self, late: &BTreeMap<String, String>) -> Vec<(Option<DiskKind>, u64)> {
-        let system = self.system(late).map(|disk| disk.name);
-        let others = self.usable().into_iter().filter(|disk| Some(disk.name) != system);
+    pub(super) fn for_ceph(
+        &self,
+        late: &BTreeMap<String, String>,
+        defaults: &Defaults,
+    ) -> Vec<(Option<DiskKind>, u64)> {
+        let others = self.others(late, defaults).into_iter();
         others.map(|disk| (disk.disk.block.kind, disk.disk.block.size)).collect()
     }
 
     /// The GiB for the system if the only disk also gets an OSD. `None`: there are more disks, or the
-    /// disk is too small.
-    fn system_size(&self, late: &BTreeMap<String, String>) -> Option<u64> {
-        let is_alone = self.usable().len() == 1;
-        let only = self.system(late).filter(|disk| is_alone && self.exact(disk).is_some())?;
+    /// disk is too small or only for /var.
+    fn system_size(&self, late: &BTreeMap<String, String>, defaults: &Defaults) -> Option<u64> {
+        let is_alone = self.usable().len() == 1 && !defaults.is_diskless;
+        let only = self
+            .system(late, defaults)
+            .pop()
+            .filter(|disk| is_alone && self.exact(disk).is_some())?;
         let row = SYSTEM_SIZES.into_iter().find(|(_, least)| only.disk.block.size >= least << 30);
         row.map(|(system, _)| system)
     }
@@ -81,7 +139,8 @@ impl<'a> Disks<'a> {
         late: &BTreeMap<String, String>,
         defaults: &Defaults,
     ) -> Option<Vec<&'a str>> {
-        let system = self.system(late)?.name;
+        let taken: Vec<&str> = self.system(late, defaults).iter().map(|disk| disk.name).collect();
+        let system = *taken.first()?;
         let selected = |rule: &Value| self.selected(&flow(rule));
         let mut all = Vec::new();
         for rule in defaults.chosen.as_ref()? {
@@ -94,8 +153,8 @@ impl<'a> Disks<'a> {
             };
             let db = rule["db"].get("disk").map(selected);
             let fits = disks.len() == defaults::count(rule)
-                && disks.contains(&system) == is_shared
-                && db.is_none_or(|db| db.iter().any(|name| *name != system));
+                && disks.iter().any(|name| taken.contains(name)) == is_shared
+                && db.is_none_or(|db| db.iter().any(|name| !taken.contains(name)));
             all.extend(fits.then_some(disks)?);
         }
         Some(all)
@@ -111,7 +170,8 @@ impl<'a> Disks<'a> {
         if let Some(inherited) = self.inherited(late, defaults) {
             return inherited.len();
         }
-        self.for_ceph(late).len() + usize::from(may_share && self.system_size(late).is_some())
+        let is_shared = may_share && self.system_size(late, defaults).is_some();
+        self.others(late, defaults).len() + usize::from(is_shared)
     }
 
     /// The lines for the node, without indentation. `may_share`: a single disk also gets an OSD.
@@ -121,21 +181,15 @@ impl<'a> Disks<'a> {
         may_share: bool,
         defaults: &Defaults,
     ) -> Vec<String> {
-        let (usable, system) = (self.usable(), self.system(late));
-        let mut lines = match system.and_then(|disk| self.exact(disk)) {
-            Some(rule) => vec![format!("system_disk: {rule}")],
-            None => vec!["# It has no disk for the OS.".to_owned()],
-        };
-        lines.extend(not_blank(system.as_slice(), "wipe"));
+        let (system, mut usable) = (self.system(late, defaults), self.others(late, defaults));
+        let mut lines = self.system_rules(&system, defaults);
+        lines.extend(not_blank(&system, "wipe"));
         if let Some(names) = self.inherited(late, defaults) {
-            let mut disks = usable;
-            disks.retain(|disk| {
-                names.contains(&disk.name) && Some(disk.name) != system.map(|it| it.name)
-            });
+            usable.retain(|disk| names.contains(&disk.name));
             let remark = "# Ceph gets the disks that `node_defaults.osds` chooses.".to_owned();
             return [remark]
                 .into_iter()
-                .chain(not_blank(&disks, "overwrite"))
+                .chain(not_blank(&usable, "overwrite"))
                 .chain(lines)
                 .collect();
         }
@@ -145,14 +199,14 @@ impl<'a> Disks<'a> {
             );
         }
         let settings = &defaults.settings;
-        if let Some(size) = self.system_size(late).filter(|_| may_share) {
+        if let Some(size) = self.system_size(late, defaults).filter(|_| may_share) {
             lines.push(format!(
                 "osds: [{{system_size: {size}GiB{settings}}}] # Ceph gets the rest of the disk"
             ));
             return lines;
         }
         let mut others: BTreeMap<_, Vec<&Physical<'a, Disk>>> = BTreeMap::new();
-        for disk in usable.into_iter().filter(|disk| Some(disk.name) != system.map(|it| it.name)) {
+        for disk in usable {
             others.entry(disk.disk.block.kind).or_default().push(disk);
         }
         lines.push(if others.is_empty() { "osds: []" } else { "osds:" }.to_owned());

@@ -60,8 +60,8 @@ pub fn propose(text: &str, config: &Config, found: &[Found]) -> Result<Proposal,
     let links = config.nodes.values().next().map_or_default(links::names);
     let (mut free, mut names, mut new) = (free(config), Vec::new(), Vec::new());
     let witness = witness(config, found);
-    let shares_disks = shares_disks(config, found);
     let defaults = Defaults::of(text);
+    let shares_disks = shares_disks(config, found, &defaults);
     let lines = |head: &str, server: &Found, defaults: &Defaults| {
         entry(head, &links, server, found, shares_disks, defaults)
     };
@@ -70,7 +70,8 @@ pub fn propose(text: &str, config: &Config, found: &[Found]) -> Result<Proposal,
             node.name.to_string()
         } else if let Some((node, _)) = witness.filter(|(_, it)| *it == server) {
             let head = format!("- id: {}\n  name: {}\n  witness: true", node.id, node.name);
-            let all = lines(&head, server, &Defaults::default()).into_iter();
+            let all =
+                lines(&head, server, &Defaults { chosen: None, ..Defaults::of(text) }).into_iter();
             // The rules for OSDs come last.
             new.push((node.id, all.take_while(|it| !it.starts_with("  osds:")).collect()));
             node.name.to_string()
@@ -120,9 +121,9 @@ pub fn propose(text: &str, config: &Config, found: &[Found]) -> Result<Proposal,
 
 /// Whether a server with one disk gets an OSD on it: in a new cluster that lacks disks for three
 /// copies, and beside nodes that have such an OSD. Elsewhere it is a hypervisor without storage.
-fn shares_disks(config: &Config, found: &[Found]) -> bool {
+fn shares_disks(config: &Config, found: &[Found], defaults: &Defaults) -> bool {
     let has_more = |found: &&Found| {
-        !Disks::new(&found.server.disks).for_ceph(&found.server.late_drivers).is_empty()
+        !Disks::new(&found.server.disks).for_ceph(&found.server.late_drivers, defaults).is_empty()
     };
     let mut osds = config.nodes.values().flat_map(|node| &node.osds);
     osds.any(|osd| osd.system_size.is_some())

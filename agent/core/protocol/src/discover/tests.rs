@@ -157,6 +157,38 @@ fn edited_defaults_for_osds_reach_new_nodes() {
 }
 
 #[test]
+fn edited_defaults_for_the_system_reach_new_nodes() {
+    let example = "system_disk: {kind: ssd, max_size: 300GB}";
+    let mut found = three_equal_servers();
+    for Found { server, .. } in &mut found {
+        server.disks[1].block.kind = server.disks[0].block.kind;
+    }
+    // Each case has the node's own rules, and the number of rules for OSDs. The first server has a
+    // small SSD, a large one, and a hard disk.
+    for (rules, own, osds) in [
+        ("system_disk: {kind: ssd, min_size: 1TB}", "", 2),
+        ("var_disk: {kind: ssd, min_size: 1TB}", "", 2),
+        ("system_disk: {kind: ssd}\n  mirror_disk: {kind: ssd}", "", 1),
+        ("system_disk: {kind: ssd}", "system_disk: {serial: \"S1A\"}", 2),
+        ("var_disk: {kind: ssd}", "var_disk: {serial: \"S1A\"}", 2),
+        (
+            "system_disk: {kind: ssd, max_size: 300GB}\n  mirror_disk: {kind: ssd}",
+            "system_disk: {serial: \"S1A\"}\n    mirror_disk: {serial: \"H1A\"}",
+            1,
+        ),
+    ] {
+        let file = template().replace(example, rules);
+        let text = propose(&file, &load(&file).unwrap(), &found).unwrap().text;
+        let node = Section::find(&text, "nodes").unwrap().items().remove(0);
+        assert!(node.contains(own) && node.contains("_disk: ") != own.is_empty(), "{node}");
+        assert_eq!(node.contains("do not fit"), !own.is_empty(), "{node}");
+        let config = load(&text).unwrap();
+        let disks = config.nodes.values().next().unwrap().osds.iter().map(|osd| osd.count.get());
+        assert!(disks.eq([1].repeat(osds)), "{node}");
+    }
+}
+
+#[test]
 fn an_edited_node_of_the_template_is_not_replaced() {
     let file = template().replace("name: hv2\n", "name: hv2\n    labels: {rack: a}\n");
     let refusal = propose(&file, &load(&file).unwrap(), &three_equal_servers()).unwrap_err();

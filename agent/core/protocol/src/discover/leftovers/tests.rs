@@ -2,6 +2,7 @@ use trilith_config::cluster_file::load;
 use trilith_lifecycle::disks::rule::DiskRule as _;
 use trilith_types::yaml;
 
+use super::super::defaults::Defaults;
 use super::super::disks::Disks;
 use super::*;
 
@@ -61,8 +62,9 @@ fn the_plan_covers_the_mirror() {
 #[test]
 fn discover_names_leftovers_and_proposes_no_system_disk_without_a_driver() {
     let (server, address) = (server(), std::net::Ipv6Addr::LOCALHOST);
-    assert!(Disks::new(&server.disks).rules(&BTreeMap::new())[0].contains('M'));
-    let rules = Disks::new(&server.disks).rules(&server.late_drivers);
+    let defaults = Defaults::default();
+    assert!(Disks::new(&server.disks).rules(&BTreeMap::new(), false, &defaults)[0].contains('M'));
+    let rules = Disks::new(&server.disks).rules(&server.late_drivers, false, &defaults);
     assert!(rules[0].starts_with("system_disk") && rules[0].contains('A'), "{rules:?}");
     assert!(rules[1].contains("LVM, Windows") && rules[1].contains("wipe"), "{rules:?}");
     let lines = found(&[Found { interface: "eth0".into(), address, server }], &["hv1".into()]);
