@@ -19,6 +19,6 @@ nodes:
     name: a
     osds:
       - {system_size: 64GiB, encrypted: true}
-      - {disk: {kind: ssd}, per_disk: 2, auto_replace: true}
+      - {disk: {kind: ssd}, per_disk: 2, auto_replace: true, encrypted: false}
   - {id: 2, name: b}
   - {id: 3, name: c}

@@ -16,8 +16,7 @@ use super::{Found, is_example, is_template, links};
 
 /// The comment above nodes that replace those of the template.
 const FOUND: &str = "\
-# `trilith discover` has found these servers. CHANGE their names if you like, and check links and
-# disks. The `osds` of a node replace those in `node_defaults`, so `encrypted: true` belongs here.
+# `trilith discover` has found these servers. CHANGE their names if you like, and check links and disks.
 ";
 
 /// A cluster file with the found servers.

@@ -7,7 +7,7 @@ use crate::cluster_file::given::Given;
 use crate::cluster_file::known_requests::ONE_DISK;
 use crate::cluster_file::merge::MergedNode;
 use crate::cluster_file::problem::{Draft, error, warning};
-use crate::cluster_file::raw::{List, RawDisk, RawOsd, RawOsdDb};
+use crate::cluster_file::raw::{List, RawDisk, RawFile, RawOsd, RawOsdDb};
 use crate::cluster_file::spots::Spot;
 use crate::cluster_file::{DiskKind, DiskSelector, Osd, OsdDb, Transport};
 
@@ -203,6 +203,21 @@ pub(super) fn osds(
         osds.push(osd);
     }
     sound.then_some(osds)
+}
+
+/// Warns of a node's own rule for OSDs that loses the encryption of the defaults without saying so.
+pub(super) fn warn_of_plain_osds(check: Check<'_>, file: &RawFile) {
+    let mut defaults = file.node_defaults.get().into_iter().flat_map(|it| items(&it.osds));
+    if !defaults.any(|(rule, _)| given_or(&rule.encrypted, false)) {
+        return;
+    }
+    let own = items(&file.nodes).flat_map(|(node, _)| items(&node.osds));
+    for (_, spot) in own.filter(|(rule, _)| rule.encrypted.is_absent()) {
+        let reason = "this rule creates OSDs without encryption, unlike `node_defaults.osds`";
+        let help = "the list of a node replaces the default: add `encrypted: true` here, or \
+                    `encrypted: false` if that is intended";
+        check.tell(warning(spot, reason).help(help));
+    }
 }
 
 /// Whether two rules certainly select the same disk: they have the same unique criterion, or all criteria are equal.

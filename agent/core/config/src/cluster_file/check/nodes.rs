@@ -34,6 +34,7 @@ pub(super) fn nodes(
         check.tell(error(spot, "a cluster needs at least one node").help(help));
     }
     no_absent_defaults(check, file);
+    disks::warn_of_plain_osds(check, file);
     unique(check, merged);
     marks::marks(check, merged);
     power::distinct_outlets(check, merged);
