@@ -91,6 +91,9 @@ fn a_new_cluster_gets_this_network_with_addresses_that_nobody_has() -> Result<()
     let before = cluster.text()?;
     let (is_done, printed) = discover(&["--floating", "10.10.0.226"])?;
     ensure!(!is_done && printed.contains("10.10.0.227 is in use"), "{printed}");
+    // This computer has no address in that subnet, so it cannot search there.
+    let (is_done, printed) = discover(&["--subnet", "10.11.0.0/24"])?;
+    ensure!(!is_done && printed.contains("again with --floating"), "{printed}");
     ensure!(cluster.text()? == before, "a refused proposal is written");
 
     let (is_done, printed) = discover(&["--backups", "none"])?;
@@ -100,6 +103,14 @@ fn a_new_cluster_gets_this_network_with_addresses_that_nobody_has() -> Result<()
         ensure!(text.contains(line), "{line} is missing in {text}");
     }
     ensure!(!text.contains("\nalerts:"), "a question without an answer declines alerts");
+
+    fs::write(cluster.file(), text.replace("10.10.0.", "192.0.2."))?;
+    for words in [&[][..], &["--alerts", "none"][..]] {
+        let (is_done, printed) = discover(words)?;
+        ensure!(is_done && printed.contains("replace the example network"), "{printed}");
+        let suggestions = ["installs them", "\n  trilith apply"];
+        ensure!(!suggestions.iter().any(|it| printed.contains(it)), "{printed}");
+    }
     agent.stop()
 }
 

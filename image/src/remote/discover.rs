@@ -15,7 +15,9 @@ use clap::Args;
 use trilith_config::cluster_file::{self, Config};
 use trilith_config::secrets::needs::all_named;
 use trilith_node::room::{Hardware, for_vms};
-use trilith_protocol::discover::{Found, PORT, Proposal, is_template, leftovers, propose, table};
+use trilith_protocol::discover::{
+    Found, PORT, Proposal, is_template, lan, leftovers, propose, table,
+};
 use trilith_types::names::NodeId;
 
 use self::network::Nodes;
@@ -29,6 +31,8 @@ use crate::terminal::agree;
 
 /// Ending of the proposed cluster file.
 const PROPOSED: &str = "proposed.yaml";
+/// The next step for a file with the network of the template.
+const OWN_NETWORK: &str = "replace the example network 192.0.2.0/24 before you install the servers";
 
 /// Find new servers, and propose a cluster file with a node for each.
 ///
@@ -107,7 +111,9 @@ pub(crate) fn run(options: &Options) -> Result<Exit> {
 
     let text = complete(options, &cluster, &proposal, with_nodes.as_ref(), &first.interface)?;
     if text == cluster.text {
-        eprintln!("{} has all of them: `trilith apply` installs them", file.display());
+        let next =
+            if lan::is_example(&text) { OWN_NETWORK } else { "`trilith apply` installs them" };
+        eprintln!("{} has all of them: {next}", file.display());
         return Ok(Exit::Ok);
     }
     let output = options.output.clone().unwrap_or_else(|| file.with_extension(PROPOSED));
@@ -122,7 +128,7 @@ pub(crate) fn run(options: &Options) -> Result<Exit> {
     }
     write(&output, &text, &cluster, options.yes)?;
     eprintln!("wrote {}: a cluster file with {} new nodes", output.display(), proposal.added);
-    next_steps(&cluster, &output, checked.ok().as_ref());
+    next_steps(&cluster, &output, &text, checked.ok().as_ref());
     Ok(Exit::Ok)
 }
 
@@ -184,15 +190,18 @@ fn write(output: &Path, text: &str, cluster: &Cluster, yes: bool) -> Result<()> 
 }
 
 /// Prints the commands that lead to installed servers. `proposed` is `None` if the file has errors.
-fn next_steps(cluster: &Cluster, output: &Path, proposed: Option<&Config>) {
+fn next_steps(cluster: &Cluster, output: &Path, text: &str, proposed: Option<&Config>) {
     let (path, option) = (cluster.file.as_path(), file::typed(&cluster.file));
     let before = if proposed.is_some() { "" } else { "correct its errors, then " };
-    eprintln!("{before}install the servers:");
+    let is_example = lan::is_example(text);
+    eprintln!("{before}{}", if is_example { OWN_NETWORK } else { "install the servers:" });
     if output != path {
         eprintln!("  mv {} {}", quoted(output.as_os_str()), quoted(path.as_os_str()));
     }
     for name in proposed.map_or_default(all_named).difference(&all_named(&cluster.config)) {
         eprintln!("  trilith cluster secrets set{option} {name}");
     }
-    eprintln!("  trilith apply{option}");
+    if !is_example {
+        eprintln!("  trilith apply{option}");
+    }
 }

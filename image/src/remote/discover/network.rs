@@ -2,14 +2,13 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use ipnet::Ipv4Net;
 use trilith_protocol::discover::lan::{self, Addresses};
 use trilith_types::names::{BadValue, Host};
 
 use super::{computer, note_kept, probe};
-use crate::exit;
 
 /// The values that replace those of this computer.
 #[derive(Debug, Args)]
@@ -60,7 +59,7 @@ impl Given {
         let mut dns = (!self.dns.is_empty()).then(|| self.dns.clone());
         let mut time = (!self.ntp.is_empty()).then(|| self.ntp.clone());
         let addresses = if lan::is_unedited(&text) && (are_first || self.has_addresses()) {
-            self.addresses(interface, last_id)?
+            Some(self.addresses(interface, last_id)?)
         } else {
             note_kept("--subnet, --gateway or --floating", self.has_addresses());
             None
@@ -94,17 +93,16 @@ impl Given {
         Ok(text)
     }
 
-    /// Chooses the addresses. Returns `None` after reporting which option is needed.
-    fn addresses(&self, interface: &str, last_id: u16) -> Result<Option<Addresses>> {
+    /// Chooses the addresses.
+    fn addresses(&self, interface: &str, last_id: u16) -> Result<Addresses> {
         let own = computer::addresses()?;
         let near = own.iter().find(|(name, _)| name == interface).map(|(_, address)| *address);
-        let Some(subnet) = self.subnet.or(near).map(|subnet| subnet.trunc()) else {
-            exit::note(&format!(
-                "the network stays that of the template, because {interface} has no IPv4 address: \
-                 run the command again with --subnet, --gateway and --floating"
-            ));
-            return Ok(None);
-        };
+        let subnet = self.subnet.or(near).map(|subnet| subnet.trunc()).with_context(|| {
+            format!(
+                "nothing is written, because {interface} has no IPv4 address: run the command \
+                 again with --subnet, --gateway and --floating"
+            )
+        })?;
         let is_inside = |address: &Ipv4Addr| subnet.contains(address);
         let own: Vec<Ipv4Addr> = own.iter().map(|(_, it)| it.addr()).filter(is_inside).collect();
         let gateway = self.gateway.or_else(|| computer::gateways().into_iter().find(is_inside));
@@ -124,19 +122,18 @@ impl Given {
                 let is_used = is_known(address) || answered.contains(address);
                 ensure!(!is_used, "{address} is in use: change --floating");
             }
-            Some(floating)
+            floating
         } else {
             let candidates = own.first().map_or_default(|own| lan::candidates(subnet, *own));
             let mut free = probe::ask(&candidates).silent;
             free.retain(|address| !is_known(address));
-            lan::choose(&free, last_id)
+            lan::choose(&free, last_id).with_context(|| {
+                format!(
+                    "nothing is written, because this computer finds no free addresses in \
+                     {subnet}: run the command again with --floating, or with another --subnet"
+                )
+            })?
         };
-        if floating.is_none() {
-            exit::note(&format!(
-                "the network stays that of the template, because this computer finds no free \
-                 addresses in {subnet}: run the command again with --floating"
-            ));
-        }
-        Ok(floating.map(|floating| Addresses { subnet, gateway, floating }))
+        Ok(Addresses { subnet, gateway, floating })
     }
 }

@@ -81,6 +81,12 @@ pub fn is_unedited(text: &str) -> bool {
     text.contains(SUBNET) && !text.lines().map(str::trim_start).any(is_own)
 }
 
+/// Whether a cluster file still has the subnet of the template, in whatever form.
+pub fn is_example(text: &str) -> bool {
+    let mut lines = text.lines().filter_map(|line| line.split('#').next());
+    lines.any(|line| line.contains("subnet") && line.contains("192.0.2.0/24"))
+}
+
 /// Replaces the DNS servers of the template. `None`: the file has others.
 pub fn with_dns(text: &str, servers: &[IpAddr]) -> Option<String> {
     with_servers(text, DNS, servers)

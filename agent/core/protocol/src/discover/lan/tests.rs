@@ -89,6 +89,12 @@ fn a_network_without_a_router_and_without_servers_is_valid() {
 }
 
 #[test]
+fn the_example_is_recognised_until_its_subnet_is_replaced() {
+    assert!(is_example(&template().replace("gateway: 192.0.2.254", "gateway: 192.0.2.200")));
+    assert!(!is_example(&(home().write(&template()) + "# subnet: 192.0.2.0/24\n")));
+}
+
+#[test]
 fn edited_lines_are_not_replaced() {
     assert!(is_unedited(&template()));
     for (old, new) in [
