@@ -106,16 +106,23 @@ impl Answers {
         }
         if Section::find(&text, "alerts").is_some() {
             super::note_kept("--alerts", self.alerts.is_some());
-        } else if let Some(receiver) = asking.answer(self.alerts.as_ref(), ALERTS)? {
-            text = self.alerts(receiver, &mut asking)?.write(&text);
+        } else if let Some(receiver) = asking.answer(self.alerts.as_ref(), ALERTS)?
+            && let Some(alerts) = self.alerts(receiver, &mut asking)?
+        {
+            text = alerts.write(&text);
         }
         Ok(text)
     }
 
-    fn alerts(&self, receiver: Receiver, asking: &mut Asking) -> Result<Alerts> {
+    /// Completes the alerts. `None`: the question for the mail server stays open.
+    fn alerts(&self, receiver: Receiver, asking: &mut Asking) -> Result<Option<Alerts>> {
         let mut smtp = None;
         if matches!(receiver, Receiver::Mail(_)) {
             let server = asking.answer(self.smtp.as_ref(), SMTP)?;
+            if server.is_none() && asking.0.is_some() {
+                exit::note("no alerts are entered, because mail needs a server");
+                return Ok(None);
+            }
             smtp = Some(server.context("alerts by mail need a server: add --smtp HOST:PORT")?.0);
         } else if self.smtp.is_some() {
             exit::note("--smtp has no effect, because --alerts is no mail address");
@@ -126,7 +133,7 @@ impl Answers {
                 asking.answer(self.heartbeat.as_ref(), HEARTBEAT)?
             }
         };
-        Ok(Alerts { receiver, smtp, heartbeat })
+        Ok(Some(Alerts { receiver, smtp, heartbeat }))
     }
 }
 
@@ -160,7 +167,12 @@ mod tests {
         let text = after(FILE, None, "none\nnone\n").unwrap();
         assert_eq!(text.matches("on purpose").count(), 3, "{text}");
         assert!(!after(FILE, None, "\nwebhook\n\n").unwrap().contains("heartbeat"));
-        assert!(after(FILE, None, "\nops@example.net\n\n").is_err(), "mail without a server");
+    }
+
+    #[test]
+    fn mail_without_a_server_keeps_the_earlier_answers() {
+        let text = after(FILE, None, "nas:/backups\nops@example.net\n\n").unwrap();
+        assert!(text.contains("nas:/backups") && !text.contains("alerts"), "{text}");
     }
 
     #[test]
