@@ -62,6 +62,17 @@ pub struct Spec {
     pub declines: bool,
     /// Whether the cluster file gets `vms.emulation`. Releases before 0.4 refuse the key, and emulate without it.
     pub emulation: bool,
+    /// The source of `systemd-nspawn`.
+    pub nspawn: Nspawn,
+}
+
+/// The source of the program that starts the containers.
+#[derive(Debug, Clone, Copy)]
+pub enum Nspawn {
+    /// The tools tree, which starts all releases alike.
+    Tools,
+    /// The image, for a host without a tools tree.
+    Image,
 }
 
 /// A release with its root file system.
@@ -90,6 +101,7 @@ impl Spec {
             releases: Vec::new(),
             declines: true,
             emulation: true,
+            nspawn: Nspawn::Tools,
         })
     }
 }
@@ -378,7 +390,10 @@ fn plan(spec: &Spec, cluster: &Cluster, folder: &Path) -> Result<Plan> {
             .iter()
             .map(|release| Ok((release.version.to_string(), whole(&release.root)?)))
             .collect::<Result<_>>()?,
-        tools: artifact::tools()?,
+        tools: match spec.nspawn {
+            Nspawn::Tools => artifact::tools()?,
+            Nspawn::Image => folder.join(ROOT),
+        },
         agent: spec.agent.as_ref().map(whole).transpose()?,
         overlay: spec.overlay.as_ref().map(whole).transpose()?,
         switches,

@@ -161,6 +161,7 @@ fn up(folder: &std::path::Path, up: Up) -> Result<()> {
         releases: Vec::new(),
         declines: sample.declines,
         emulation: sample.emulation,
+        nspawn: sample.nspawn,
     };
     let lab = Lab::up(folder, &spec)?;
     say(

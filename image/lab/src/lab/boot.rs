@@ -149,7 +149,7 @@ impl Boot<'_> {
         fs::write(group.join("cgroup.procs"), "0").context("cannot enter the node's control group")
     }
 
-    /// The root file system for systemd-nspawn: the tools tree, with this host's kernel file systems.
+    /// The root file system for systemd-nspawn: the tools tree or the image, with this host's kernel file systems.
     fn tools(&self) -> Result<PathBuf> {
         let scratch = self.here.join("boot");
         fs::create_dir_all(&scratch)?;

@@ -6,13 +6,16 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, anyhow};
 use trilith_config::cluster_file::{self, Role};
 use trilith_lab::artifact;
-use trilith_lab::lab::{Container, Lab, Plan, Spec, Wait};
+use trilith_lab::lab::{Container, Lab, Nspawn, Plan, Spec, Wait};
 use trilith_lab::quorums::{PATIENCE, address, form};
 use trilith_lab::rehearsal::remap::{Remapped, remap};
 use trilith_lab::rehearsal::room;
 
 use crate::guest::{self, VM};
 use crate::web;
+
+/// The example cluster. A downloaded demo runs the one of its own release.
+const EXAMPLE: &str = include_str!("../../../clusters/valid/homelab.yaml");
 
 /// The folder of the lab that `ci/lab` uses if none is named, so that its commands work on the demo.
 pub(super) fn folder() -> PathBuf {
@@ -26,11 +29,12 @@ pub(super) fn open() -> Result<Lab> {
 
 /// Starts all nodes and a VM from `disk`, and shows what to try. Without a file, the cluster is the example.
 pub(super) fn run(file: Option<&Path>, disk: &Path, say: impl Fn(&str)) -> Result<()> {
-    let path = file.map_or_else(crate::example, Path::to_owned);
-    let text =
-        fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
+    let read = |path: &Path| {
+        fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))
+    };
+    let text = file.map(read).transpose()?.unwrap_or_else(|| EXAMPLE.to_owned());
     let Remapped { file: adapted, changes } = remap(&text)?;
-    if file.is_some() {
+    if let Some(path) = file {
         say(&format!("{} runs in containers, with these replacements:", path.display()));
         for change in &changes {
             println!("         {change}");
@@ -72,7 +76,7 @@ fn make(file: &str) -> Result<Lab> {
     let temporary = tempfile::tempdir()?;
     let path = temporary.path().join("cluster.yaml");
     fs::write(&path, file)?;
-    Lab::up(&folder(), &Spec { cluster: path, ..Spec::sample()? })
+    Lab::up(&folder(), &Spec { cluster: path, nspawn: Nspawn::Image, ..Spec::sample()? })
 }
 
 /// A line for each node.
