@@ -209,7 +209,25 @@ guest_image() {
     [[ -f $guest && -z $(find tests/guest -newer "$guest") ]] || step "Debian cloud image" tests/guest/build "$guest"
 }
 
+# The disk of the demo's VM.
+demo_disk=target/guests/demo.raw
+
+demo_disk_is_outdated() { [[ ! -f $demo_disk || -n $(find tests/demo -newer $demo_disk) ]]; }
+
+# The folder with the programs of a running `ci/demo --from`.
+downloaded=${TRILITH_TARGET:-target}/demo/downloaded
+
+# use_download: selects these programs, if the folder exists. By default they would use the checkout of their build.
+use_download() {
+    [[ -d $downloaded ]] || return 0
+    TRILITH_PROGRAMS=$(realpath "$downloaded") TRILITH_TARGET=$(realpath "${TRILITH_TARGET:-target}")
+    export TRILITH_PROGRAMS TRILITH_TARGET
+}
+
 # shellcheck disable=SC2034  # used by the commands that source this file
+# Packages for tests/demo/build.
+demo_disk_packages=(cpio mmdebstrap mtools syslinux xz-utils zstd)
+# shellcheck disable=SC2034
 # Packages for every build of the workspace: the linker for rustc, certificates for cargo, libvirt for the agent, and
 # Ceph's libraries for trilith-rados and trilith-rbd.
 build_packages=(build-essential ca-certificates git librados-dev librbd-dev libvirt-dev pkg-config)
