@@ -151,9 +151,10 @@ impl Reader<'_> {
     /// Starts a small VM with the counting boot sector, and brings it to the node that the page shows.
     fn start_a_vm(&mut self) -> Result<()> {
         fs::write(self.folder.join("counter.raw"), counter::disk())?;
-        let convert = "convert -f raw -O qcow2 counter.raw debian-13-genericcloud-amd64.qcow2";
+        let convert = "convert -f raw -O qcow2 counter.raw counter.qcow2";
         run(Command::new("qemu-img").args(convert.split(' ')).current_dir(&self.folder))?;
-        self.enter("trilith image add", "")?;
+        // The lab has no access to the Internet, so the image comes from a file.
+        self.enter("trilith image add", "counter.qcow2")?;
         self.enter("trilith vm create", "--cpus 1 --memory 16MiB --disk 16MiB --firmware bios")?;
         if node(self.lab, &vm(self.lab, "web1")?)?.name() != "hv3" {
             trilith(self.lab, "vm move web1 --to hv3")?;

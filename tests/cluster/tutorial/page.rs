@@ -8,14 +8,13 @@ use trilith_tests::artifact;
 use trilith_types::yaml::{self, Value};
 
 /// The beginnings of the commands that cannot run in the lab, each with its reason.
-const SKIPPED: [(&str, &str); 7] = [
+const SKIPPED: [(&str, &str); 6] = [
     ("cargo build", "the tests have built the programs"),
     ("trilith build", "the tests have built the image"),
     ("trilith usb", "containers boot from no USB stick"),
     ("cd /root/attic", "the test has its own folders"),
     ("trilith discover", "containers have no hardware to report"),
     ("trilith cluster test", "containers have neither KVM nor a watchdog"),
-    ("wget", "the lab has no access to the Internet"),
 ];
 
 /// The words that follow a value which differs between runs: units, and the mark of a leader.
