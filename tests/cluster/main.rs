@@ -21,6 +21,7 @@ mod coordinators; // changes of the list of coordinators
 mod copies; // two servers keep two copies each
 mod demo; // `ci/demo`, with its web page and its VM
 mod disks; // creation of OSDs, with foreign data and power cuts
+mod download; // the static tool and the demo, from a web server
 mod first_boots; // imported and cloned VMs with a real Debian
 mod harness; // the container lab itself
 mod layouts; // rings, racks, rented servers and IPv6 alone

@@ -55,7 +55,12 @@ pub fn lay(file: &Path, operator: &Operator, image: &Path, enroll: bool) -> Resu
 
 /// Puts the operator's current keys on an installed disk. The boot loader enrolls them into firmware in setup mode.
 pub fn enroll_from(file: &Path, operator: &Operator) -> Result<()> {
-    let (esp, keys) = (Esp::of(file)?, operator.enroll()?);
+    put_keys(file, &operator.enroll()?)
+}
+
+/// Like [`enroll_from`], with the folder that `trilith keys enroll` has written.
+pub fn put_keys(file: &Path, keys: &Path) -> Result<()> {
+    let esp = Esp::of(file)?;
     for name in VARIABLES.map(|name| format!("{name}.auth")) {
         esp.put(&keys.join(&name), &format!("{KEYS}/{name}"))?;
     }

@@ -11,6 +11,7 @@ pub mod build; // a small build
 pub mod cluster; // a cluster file under test, and its virtual cables
 pub mod console; // the serial console of a VM
 pub mod counter; // a disk whose boot sector counts on the serial console
+pub mod download; // a published release, and a computer with only its static tool
 pub mod failover; // failures of nodes, and the recovery of their VMs
 pub mod floating; // watches a floating address
 pub mod installed; // inspects an installed disk from outside

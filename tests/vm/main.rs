@@ -11,6 +11,7 @@ mod clock; // a step of the clock
 mod cuts; // power cuts during an installation
 mod disc; // an installation disc that stays in its drive
 mod discover; // new servers become a cluster
+mod download; // a server is installed and upgraded from downloads
 mod drivers; // installations with other disks, cards and consoles
 mod encrypted; // encrypted OSDs, one of them on the system disk
 mod encrypted_var; // /var with LUKS and a TPM
