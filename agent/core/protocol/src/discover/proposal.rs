@@ -61,7 +61,7 @@ pub fn propose(text: &str, config: &Config, found: &[Found]) -> Result<Proposal,
     let witness = witness(config, found);
     let defaults = Defaults::of(text);
     let shares_disks = shares_disks(config, found, &defaults);
-    let lines = |head: &str, server: &Found, defaults: &Defaults| {
+    let entry_of = |head: &str, server: &Found, defaults: &Defaults| {
         entry(head, &links, server, found, shares_disks, defaults)
     };
     for server in found {
@@ -69,14 +69,14 @@ pub fn propose(text: &str, config: &Config, found: &[Found]) -> Result<Proposal,
             node.name.to_string()
         } else if let Some((node, _)) = witness.filter(|(_, it)| *it == server) {
             let head = format!("- id: {}\n  name: {}\n  witness: true", node.id, node.name);
-            let all =
-                lines(&head, server, &Defaults { chosen: None, ..Defaults::of(text) }).into_iter();
+            let all = entry_of(&head, server, &Defaults { chosen: None, ..Defaults::of(text) })
+                .into_iter();
             // The rules for OSDs come last.
             new.push((node.id, all.take_while(|it| !it.starts_with("  osds:")).collect()));
             node.name.to_string()
         } else {
             let (id, name) = free.next().ok_or(Refusal::NoId)?;
-            new.push((id, lines(&format!("- id: {id}\n  name: {name}"), server, &defaults)));
+            new.push((id, entry_of(&format!("- id: {id}\n  name: {name}"), server, &defaults)));
             name
         };
         names.push(name);

@@ -231,7 +231,7 @@ fn a_download_keeps_additions_variant_and_sources_of_the_running_release() {
         let mut present = Recipe { version: version("1"), ..offered.clone() };
         change(&mut present);
         let error = check_download(&present, &offered, drops_site).err();
-        error.map(|it| it.to_string()).unwrap_or_default()
+        error.map_or_default(|it| it.to_string())
     };
     assert_eq!(refusal(|_| {}, false), "");
     assert_eq!(refusal(|it| it.origin.epoch = 99, false), "");
