@@ -26,7 +26,7 @@ const SILENT: [(&str, &str); 6] = [
     (
         "replaces only what the same command makes again",
         "cluster bundle, cluster operator, cluster replace-ceph-keys, build, keys enroll, release refresh, login, \
-         vm import, replica sync",
+         vm import, replica sync, release get",
     ),
     (
         "sets the values that it names, or can be taken back",

@@ -14,23 +14,26 @@ const GENERATED: [&str; 2] = ["cluster-file.md", "command-line.md"];
 
 /// The beginnings of YAML blocks and of texts in backquotes that only look like keys: settings of other programs,
 /// labels, messages, and names that the reader chooses.
-const FOREIGN: [&str; 17] = [
+const FOREIGN: [&str; 20] = [
     "#cloud-config",
     "again:",
     "attic:",
     "call.write",
     "client.",
+    "debian-13:",
     "disable_root:",
     "disk.EnableUUID",
     "mon.",
     "node.session.",
     "osd.",
+    "release.yml",
     "scrape_configs:",
     "systemd.",
     "trilith",
     "updater:",
     "ups.delay.",
     "upsd.",
+    "v0.",
     "verdict:",
 ];
 
