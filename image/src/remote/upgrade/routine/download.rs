@@ -3,6 +3,7 @@
 use anyhow::{Context as _, Result, ensure};
 use trilith_common::builds::{Origin, complete_in};
 use trilith_common::folders::remove;
+use trilith_lifecycle::packages::Packages;
 use trilith_lifecycle::release::description::Description;
 use trilith_types::version::Version;
 
@@ -93,5 +94,7 @@ fn recipe(version: &Version, description: &Description) -> Result<Recipe> {
         version: version.clone(),
         variant: package_list::variant_of(version, &description.packages)?,
         origin: origin.with_context(|| format!("cannot read the SBOM of {version}"))?,
+        packages: Packages::parse(&description.packages)
+            .with_context(|| format!("cannot read the package list of {version}"))?,
     })
 }

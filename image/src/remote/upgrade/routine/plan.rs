@@ -8,6 +8,7 @@ use trilith_cluster::rollout::command::Refusal;
 use trilith_cluster::rollout::node_report::NodeReport;
 use trilith_cluster::rollout::{RequestState, View};
 use trilith_common::builds::{Origin, Variant};
+use trilith_lifecycle::packages::{Change, Packages, compare};
 use trilith_types::names::{Channel, NodeId, NodeName, RootHash};
 use trilith_types::utc;
 use trilith_types::version::Version;
@@ -45,6 +46,7 @@ pub(super) struct Recipe {
     pub(super) version: Version,
     pub(super) variant: Variant,
     pub(super) origin: Origin,
+    pub(super) packages: Packages,
 }
 
 impl<'a> Facts<'a> {
@@ -226,7 +228,7 @@ pub(super) fn check_one_build(running: Build<'_>, offered: (&Version, &RootHash)
 
 /// Checks that a download keeps what a build would keep of the present release. `drops_site` stands for --no-site.
 pub(super) fn check_download(present: &Recipe, offered: &Recipe, drops_site: bool) -> Result<()> {
-    let Recipe { version, variant, origin } = present;
+    let Recipe { version, variant, origin, packages } = present;
     match origin.has_site {
         _ if drops_site => {}
         Some(false) => {}
@@ -255,5 +257,15 @@ pub(super) fn check_download(present: &Recipe, offered: &Recipe, drops_site: boo
         utc::format(offered.origin.epoch),
         utc::format(origin.epoch)
     );
+    // A removed package does not count: no later download would bring it back.
+    let is_older = |it: &Change| {
+        it.from.as_ref().zip(it.to.as_ref()).is_some_and(|(from, to)| compare(from, to).is_gt())
+    };
+    if let Some(change) = packages.changes(&offered.packages).into_iter().find(is_older) {
+        bail!(
+            "the download has older packages than {version} and may lack its security fixes, such as {change}: wait for a \
+             newer download, or use --build"
+        );
+    }
     Ok(())
 }

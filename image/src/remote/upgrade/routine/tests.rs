@@ -216,17 +216,32 @@ fn a_download_is_no_second_build_of_a_running_version() {
     assert!(!accepts("2", Some(&own)));
 }
 
-#[test]
-fn a_download_keeps_additions_variant_and_sources_of_the_running_release() {
-    let offered = Recipe {
-        version: version("2"),
+fn recipe(name: &str, packages: &str) -> Recipe {
+    Recipe {
+        version: version(name),
         variant: Variant {
             debian: Debian::Trixie,
             kernel: Kernel::Stable,
             architecture: Architecture::Amd64,
         },
         origin: Origin { epoch: 100, has_site: Some(false) },
-    };
+        packages: Packages::parse(packages).unwrap(),
+    }
+}
+
+#[test]
+fn a_download_with_an_older_package_is_refused_until_one_has_caught_up() {
+    let present = recipe("1", "bash 5.2-2 amd64\nopenssl 3.5.10-1 amd64\nown 1 all");
+    let check = |packages: &str| check_download(&present, &recipe("2", packages), true);
+    let refusal = check("bash 5.2-3 amd64\nopenssl 3.5.9-1 amd64").unwrap_err().to_string();
+    assert!(refusal.contains("openssl 3.5.10-1 -> 3.5.9-1"), "{refusal}");
+    assert!(refusal.contains("wait for a newer download"), "{refusal}");
+    check("bash 5.2-3 amd64\nopenssl 3.5.10-1 amd64\nadded 1 all").unwrap();
+}
+
+#[test]
+fn a_download_keeps_additions_variant_and_sources_of_the_running_release() {
+    let offered = recipe("2", "");
     let refusal = |change: fn(&mut Recipe), drops_site| {
         let mut present = Recipe { version: version("1"), ..offered.clone() };
         change(&mut present);
