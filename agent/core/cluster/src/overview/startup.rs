@@ -15,8 +15,10 @@ use super::{Answers, DataState, Node, NodeState, Overview, Quorum, QuorumState};
 const REBOOT: Duration = Duration::from_mins(15);
 /// The same for a service that starts.
 const SERVICE: Duration = Duration::from_mins(10);
-/// The same for any other problem of a new node. Most end within seconds, and the others need a person.
-const OTHER: Duration = Duration::from_mins(1);
+/// The same for any other problem of a new node. Most end within seconds, but slow disks take longer.
+const OTHER: Duration = Duration::from_mins(5);
+/// The same for a node that refuses a disk. That needs a person.
+const REFUSAL: Duration = Duration::from_mins(1);
 
 /// The wait for new nodes.
 #[derive(Debug, Clone, Default)]
@@ -103,12 +105,14 @@ impl Startup {
         for node in &up {
             let wanted = self.new.get(&node.id).copied().unwrap_or(0);
             let serving = node.osds.map_or(0, |it| it.of);
-            if serving < wanted && !refuses_disks(answers, node.id) {
+            let refuses = refuses_disks(answers, node.id);
+            if serving < wanted && !refuses {
                 let number = serving + 1;
                 awaited.insert(format!("{} runs OSD {number} of {wanted}", node.name), SERVICE);
             }
             if node.state != NodeState::Ready {
-                awaited.insert(format!("{} is ready", node.name), OTHER);
+                let limit = if refuses { REFUSAL } else { OTHER };
+                awaited.insert(format!("{} is ready", node.name), limit);
             }
         }
         if has_coordinator && overview.vms.is_none() {
@@ -220,6 +224,15 @@ mod tests {
         let mut it = startup(&[4], 2);
         judge(&mut it, case, 0);
         assert_eq!(judge(&mut it, case, 2), stalled("n4 is ready"));
+    }
+
+    #[test]
+    fn a_problem_that_may_end_has_more_time_than_a_refused_disk() {
+        let case = "{nodes: 4, problems: {4: {osds: [{object: sda, reason: x}]}}}";
+        let mut it = startup(&[4], 1);
+        judge(&mut it, case, 0);
+        assert!(matches!(judge(&mut it, case, 4), Verdict::Wait { .. }));
+        assert_eq!(judge(&mut it, case, 6), stalled("n4 is ready"));
     }
 
     #[test]
