@@ -6,8 +6,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use trilith_common::builds::{SUMS, root_hash};
+use trilith_common::builds::{SUMS, marker, root_hash};
 use trilith_lifecycle::release::description::Description;
+use trilith_types::version::Version;
 
 use super::debian::Debian;
 use super::disk::Parts;
@@ -47,14 +48,14 @@ const BUDGETS: &[Budget] = &[
 pub(crate) struct Artifacts {
     /// The folder with the files.
     pub(crate) folder: PathBuf,
-    /// The common prefix of the file names: `trilith_VERSION`.
-    pub(crate) name: String,
+    /// The version in the names of the files.
+    pub(crate) version: Version,
 }
 
 impl Artifacts {
     /// The path of the file with this name ending.
     pub(crate) fn path(&self, ending: &str) -> PathBuf {
-        self.folder.join(format!("{}.{ending}", self.name))
+        self.folder.join(format!("{}.{ending}", self.version.label()))
     }
 
     /// Whether a build with this key has completed, and all its files exist: only the root, unless the image `boots`.
@@ -80,7 +81,7 @@ impl Artifacts {
     }
 
     fn note(&self) -> PathBuf {
-        self.folder.join(format!(".{}.key", self.name))
+        marker(&self.folder, &self.version)
     }
 }
 
@@ -184,14 +185,13 @@ fn mib(bytes: u64) -> String {
 #[cfg(test)]
 mod tests {
     use trilith_common::builds::complete_in;
-    use trilith_types::version::Version;
 
     use super::*;
 
     #[test]
     fn an_interrupted_build_is_not_complete() {
         let folder = tempfile::tempdir().unwrap();
-        let build = Artifacts { folder: folder.path().into(), name: "trilith_1".into() };
+        let build = Artifacts { folder: folder.path().into(), version: Version::number(1) };
         fs::write(build.path(SUMS), "").unwrap();
         assert!(complete_in(folder.path()).is_empty());
         build.note_key("key").unwrap();

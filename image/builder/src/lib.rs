@@ -154,7 +154,7 @@ pub fn run(options: Options) -> Result<Exit> {
     let site = site.as_ref();
     let folder = output.unwrap_or_else(|| place.target.join("image"));
     fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
-    let artifacts = Artifacts { folder: folder.canonicalize()?, name: release.name() };
+    let artifacts = Artifacts { folder: folder.canonicalize()?, version: release.version.clone() };
     let _umask = modes::Umask::set();
 
     progress.step(&format!("building {} from {}", release.name(), place.top.display()));
