@@ -110,8 +110,8 @@ impl Startup {
                 let number = serving + 1;
                 awaited.insert(format!("{} runs OSD {number} of {wanted}", node.name), SERVICE);
             }
+            let limit = if refuses { REFUSAL } else { OTHER };
             if node.state != NodeState::Ready {
-                let limit = if refuses { REFUSAL } else { OTHER };
                 awaited.insert(format!("{} is ready", node.name), limit);
             }
         }
